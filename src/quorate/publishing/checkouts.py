@@ -39,7 +39,10 @@ SECOND_NS = 10**9
 
 
 class Checkout(NamedTuple):
-    """`folder` stands for the working folder of the run. `top` is the top of its git repository, or the same folder."""
+    """The user's directory from which a rerun takes its files.
+
+    `folder` stands for the working folder of the run. `top` is the top of its git repository, or the same folder.
+    """
 
     folder: Path
     top: Path
@@ -56,7 +59,10 @@ class Checkout(NamedTuple):
         return cls(real, real if top == Path.home().resolve() else top)  # a repository of dot files is no project
 
     def enter_working_folder(self, recipe: Recipe) -> Checkout:
-        """A run in `repository/notebooks` is also found from the top of the repository, by its recorded folder."""
+        """Return the checkout with `folder` moved to the subfolder that has the recipe's steps, if there is one.
+
+        A run in `repository/notebooks` is also found from the top of the repository, by its recorded folder.
+        """
         start = read_start(recipe)
         names = start.folder.split("/")[1:]
         for count in range(len(names) + 1):
@@ -68,7 +74,10 @@ class Checkout(NamedTuple):
 
 
 class CheckoutFiles(NamedTuple):
-    """`kept` names the carried packages that the checkout does not have, and that stay as they are in the bundle."""
+    """The inputs that were read from a checkout.
+
+    `kept` names the carried packages that the checkout does not have, and that stay as they are in the bundle.
+    """
 
     files: dict[str, bytes]
     kept: list[str]
@@ -186,7 +195,11 @@ def _resolve_inside(checkout: Checkout, source: Path, path: str) -> Path:
 
 
 def replace_files(run: RecipeRun, files: Mapping[str, bytes], changed: Collection[str]) -> RecipeRun:
-    """Changed files become the newest ones, because `make` would otherwise keep what came from the old content."""
+    """Return the run with these files added or replaced.
+
+    The `changed` ones get the newest modification time, because `make` would otherwise keep what came from the old
+    content.
+    """
     run = replace(run, files={**run.files, **files})
     runtime = run.recipe.runtime
     if not (changed and isinstance(runtime, NativeRuntime) and runtime.settings.file_times):
@@ -197,10 +210,12 @@ def replace_files(run: RecipeRun, files: Mapping[str, bytes], changed: Collectio
 
 
 def check_new_files(checkout: Checkout, run: RecipeRun, result: Element, published: Collection[Path]) -> list[str]:
-    """Raises UnsentFiles if the script has looked for a file that only the checkout has, such as a new table in a
-    folder that it lists. The `published` results and the bundle do not count, because they may be committed too.
+    """Raise UnsentFiles if the script has looked for a file that only the checkout has.
 
-    Return the credentials and folders of tools that such a listing would have shown, and that no job gets unasked."""
+    An example is a new table in a folder that it lists. The `published` results and the bundle do not count, because
+    they may be committed too. Otherwise return the credentials and tool folders that such a listing would have shown,
+    and that no job gets unasked.
+    """
     record = RunRecord(_describe_origin(checkout, run), [result])
     unsent = record.unsent()
     places = {one.source: Path(os.path.realpath(checkout.folder / one.source)) for one in unsent}
@@ -218,8 +233,10 @@ def check_new_files(checkout: Checkout, run: RecipeRun, result: Element, publish
 
 
 def check_network_attempts(published: Element, again: Element) -> list[str]:
-    """Raises UnsentFiles if the rerun has tried to reach something that the published run did not. Otherwise return
-    a note if both have tried, which the author must have accepted."""
+    """Raise UnsentFiles if the rerun has tried to reach something that the published run did not.
+
+    Otherwise return a note if both have tried, which the author must have accepted.
+    """
     origin = Origin(folder=b"", sent=(), read_ns=0)
     accepted, attempts = (RunRecord(origin, [result]).unreached() for result in (published, again))
     if new := [attempt for attempt in attempts if attempt not in accepted]:

@@ -1,6 +1,6 @@
 """Says where a repeated run differs from the first one, and how far its numbers differ.
 
-`result_diff.py` looks for the cause of a split vote, in which no run is the first.
+`client/results/result_diff.py` looks for the cause of a split vote, in which no run is the first.
 """
 
 from __future__ import annotations
@@ -36,8 +36,11 @@ _NUMBER = re.compile(rb"((?<![\w.])[-+]?(?:\d{1,400}\.?\d{0,400}|\.\d{1,400})(?:
 
 
 class NumberDifferences(msgspec.Struct, frozen=True):
-    """The numbers that differ in lines whose other text is the same. `line` has the largest relative difference.
-    `other_lines` differ in more than numbers. Unless it `is_complete`, only a part of a large file was compared."""
+    """Statistics on the numbers that differ in lines whose other text is the same.
+
+    `line` has the largest relative difference. `other_lines` counts the lines that differ in more than numbers. If
+    `is_complete` is false, only a part of a large file was compared.
+    """
 
     count: int
     absolute_max: float
@@ -48,7 +51,10 @@ class NumberDifferences(msgspec.Struct, frozen=True):
 
 
 class Difference(msgspec.Struct, frozen=True, omit_defaults=True):
-    """`summary` quotes neither run, so it may be shown for a private one. `path` is empty for all but files."""
+    """One output that differs between two runs.
+
+    `summary` quotes neither run, so it may be shown for a private one. `path` is empty for all but files.
+    """
 
     summary: str
     path: str = ""
@@ -59,7 +65,10 @@ class Difference(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def find_differences(first: Element, again: Element) -> Iterator[Difference]:
-    """Yield one for each output that differs. How the runs ended comes first, because it explains the others."""
+    """Yield a Difference for each output that differs.
+
+    A different status or exit code comes first, because it explains the others.
+    """
     if (first.status, first.exit_code) != (again.status, again.exit_code):
         ends = [f"{run.status} with exit code {run.exit_code}" for run in (first, again)]
         yield Difference(f"the run ended as {ends[0]}, and now as {ends[1]}")
@@ -101,7 +110,7 @@ def _compare(name: str, path: str, old: FileContent, new: FileContent) -> Differ
 
 
 def _open_content(content: FileContent) -> BinaryIO:
-    """Raises OSError for a large file that is not on this machine."""
+    """Open the content as a binary stream. Raises OSError for a large file that is not on this machine."""
     if isinstance(content, bytes):
         return io.BytesIO(content)
     if not isinstance(content.source, FolderSource):
@@ -128,7 +137,7 @@ def _compare_streams(name: str, path: str, sizes: str, old: BinaryIO, new: Binar
 
 
 def _find_first_difference(old: BinaryIO, new: BinaryIO) -> tuple[int, int, int]:
-    """Return its offset, the number of its line, and the offset of that line."""
+    """Return the offset of the first differing byte, the number of its line, and the offset of that line."""
     place = 0
     line = 1
     line_start = 0
@@ -145,7 +154,7 @@ def _find_first_difference(old: BinaryIO, new: BinaryIO) -> tuple[int, int, int]
 
 
 def _count_lines(file: BinaryIO) -> int | None:
-    """Return None for a file that is no text."""
+    """Return the number of line ends in the file, or None if it is binary."""
     file.seek(0)
     count = 0
     while block := file.read(COPY_BYTES):

@@ -75,8 +75,11 @@ class LargeFolderDraft:
 
     @contextlib.contextmanager
     def commit(self) -> Iterator[None]:
-        """Move the files into place before the block writes the bundle. Afterwards, remove those that only the
-        replaced bundle listed. Other files in the folder are the user's, and stay."""
+        """Move the files into place before the `with` block writes the bundle.
+
+        Afterwards, remove those that only the replaced bundle listed. Other files in the folder are the user's, and
+        stay.
+        """
         names = set(os.listdir(self.folder)) if self.folder.exists() else set()
         obsolete = self._list_earlier_names() - names
         with _explain_write_errors(self._target):
@@ -119,7 +122,7 @@ def _explain_write_errors(folder: Path) -> Iterator[None]:
 
 
 def require_space_beside(bundle: Path, size_bytes: int) -> None:
-    """Raises a UserError or DiskFull unless large files of this size can be stored beside the bundle."""
+    """Raise a UserError or DiskFull unless large files of this size can be stored beside the bundle."""
     if not size_bytes:
         return
     folder = locate_large_folder(bundle)
@@ -144,8 +147,10 @@ def describe_large_inputs(files: Mapping[str, StampedFile]) -> list[InputFile]:
 
 
 async def fetch_data_set(api: ApiClient, data: DataSet, draft: LargeFolderDraft, sent_from: Path) -> list[InputFile]:
-    """Store the files of a job's data set in `draft`. They come from the user's node, or else from the folder
-    `sent_from`. Raises UnknownData if neither has them."""
+    """Store the files of a job's data set in `draft`.
+
+    They come from the user's node, or else from the folder `sent_from`. Raises UnknownData if neither has them.
+    """
     try:
         return await _fetch_from_node(api, data, draft)
     except (DiskFull, InvalidField):

@@ -128,7 +128,7 @@ class BundleMaker:
     """Makes one bundle at `path`, without the input files and directories that are `withheld`."""
 
     def __init__(self, path: Path, withheld: Sequence[str], progress: Progress) -> None:
-        """Raises a UserError if the bundle could not be written."""
+        """Load the signing key, and raise a UserError if no bundle can be written at `path`."""
         self._path = path
         self._withheld = withheld
         self._progress = progress
@@ -172,8 +172,7 @@ class BundleMaker:
         """Let a subclass refuse a run before anything is fetched or added for it."""
 
     def publish(self, first: FirstRun) -> MadeBundle:
-        """Run the recipe as a reader will, and write the bundle if that gives the bytes of the successful `first`
-        run."""
+        """Run the recipe as a reader will, and write the bundle if the result equals the successful `first` run."""
         run = first.recipe
         (result,) = first.ran.elements
         run.require_unchanged_inputs()
@@ -274,7 +273,7 @@ class BundleMaker:
 
 
 def require_script(program: str | Path, arguments: Sequence[str], *, is_other_kind: bool = False) -> None:
-    """Raise InvalidField for a program that no bundle can hold, or if the caller knows that it `is_other_kind`."""
+    """Raise InvalidField if no bundle can hold the program, or if the caller sets `is_other_kind`."""
     if is_other_kind or not is_step(program, arguments) or is_contract(Path(program)):
         said = "a bundle can contain only scripts, notebooks and make, not other kinds of program"
         raise errors.InvalidField(said, field="bundle", fix="omit --bundle")

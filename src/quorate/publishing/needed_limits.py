@@ -28,8 +28,11 @@ TIME_MARGIN = 4
 
 
 def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed_ms: int) -> RecipeLimits:
-    """Return the limits for a run that had the `offered` ones. They stay `usual` where that was enough. A limit that
-    the user has named is the same in both, and so does not change."""
+    """Return the limits to record for a run that had the `offered` ones.
+
+    Each keeps its `usual` value if that was enough. A limit that the user has named is the same in both, and so does
+    not change.
+    """
     needed = {
         # Providers keep the files that a script writes in memory, and they must be able to repeat the run too.
         "memory_bytes": (ran.memory_peak_bytes + ran.disk_peak_bytes) * SPACE_MARGIN,
@@ -46,8 +49,11 @@ def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed
 
 
 def lower_output_limit(limits: RecipeLimits, result: Element) -> RecipeLimits:
-    """A job on a network may return all that its providers can store. Its script cannot see that limit, so the recipe
-    needs less. Its memory must stay, because the receipt names it."""
+    """Return the limits with the output limit lowered to what the result needs.
+
+    A job on a network may return all that its providers can store. Its script cannot see that limit, so lowering it is
+    safe. The memory limit must stay, because the receipt names it.
+    """
     needed_bytes = round_up(max(INLINE_TOTAL_BYTES_MAX, int(_measure_result(result) * SPACE_MARGIN)))
     return msgspec.structs.replace(limits, output_bytes=min(limits.output_bytes, needed_bytes))
 
@@ -64,8 +70,11 @@ def round_up(amount: int) -> int:
 
 
 def check_memory(recipe: Recipe, outcome: RunOutcome, *, may_try: bool) -> str:
-    """If this machine has less memory than the recipe, return a warning if the run `may_try` it, and otherwise raise
-    UnsupportedMachine. Large results do not count, because this machine writes them to its disk."""
+    """Raise UnsupportedMachine if this machine has less memory than the recipe asks for.
+
+    With `may_try`, return a warning instead. Return "" if the memory is enough. Large results do not count, because
+    this machine writes them to its disk.
+    """
     needed_bytes = recipe.limits.memory_bytes
     own_bytes = machine_memory_bytes()
     if needed_bytes - _measure_large_results(outcome) * SPACE_MARGIN <= own_bytes:
@@ -92,7 +101,10 @@ def _measure_large_results(outcome: RunOutcome) -> int:
 
 
 def require_space_for_results(outcome: RunOutcome, destination: Path | None) -> None:
-    """Raises DiskFull. A run writes its large results to the disk, even if they are only compared."""
+    """Raise DiskFull if the large results do not fit on the disk.
+
+    A run writes them there even if they are only compared.
+    """
     needed_bytes = _measure_large_results(outcome)
     folder = find_nearest_folder(destination)
     if needed_bytes and needed_bytes > (free_bytes := measure_free_bytes(folder)):

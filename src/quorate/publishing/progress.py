@@ -1,4 +1,4 @@
-"""How publishing tells its caller what is going on."""
+"""Defines the callback through which publishing reports its progress."""
 
 from collections.abc import Callable
 from typing import TypeAlias

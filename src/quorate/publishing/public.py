@@ -1,4 +1,4 @@
-"""`quorate.make_bundle`, `quorate.verify_bundle` and `quorate.rerun_bundle`.
+"""Defines `quorate.make_bundle`, `quorate.verify_bundle` and `quorate.rerun_bundle`.
 
 Each imports its code when it is called, so that a reader who only verifies loads nothing that runs scripts.
 """

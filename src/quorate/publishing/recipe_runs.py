@@ -52,8 +52,10 @@ _OWN_RECEIPT = "use the job's receipt to show the vote: quorate receipt JOB"
 
 @dataclass(frozen=True)
 class RecipeRun:
-    """A recipe with all that it needs beside packages. `files` includes those that the recipe withholds, and `large`
-    has the large inputs by their paths."""
+    """A recipe with all that it needs beside packages.
+
+    `files` includes those that the recipe withholds, and `large` has the large inputs by their paths.
+    """
 
     recipe: Recipe
     files: Mapping[str, bytes] = field(repr=False)
@@ -62,7 +64,7 @@ class RecipeRun:
     large: Mapping[str, StampedFile] = field(repr=False, default_factory=dict)
 
     def require_unchanged_inputs(self) -> None:
-        """Raises UnreadableFile if a large input has changed since its digest was computed."""
+        """Raise UnreadableFile if a large input has changed since its digest was computed."""
         for file in self.large.values():
             file.require_unchanged()
 
@@ -73,7 +75,7 @@ class RecipeRun:
         return replace(self, recipe=msgspec.structs.replace(self.recipe, limits=limits))
 
     def with_native_settings(self, **changes: object) -> RecipeRun:
-        """A run in WebAssembly stays as it is."""
+        """Return the run with these settings of the native runtime changed. A WebAssembly run is returned unchanged."""
         runtime = self.recipe.runtime
         if not isinstance(runtime, NativeRuntime):
             return self
@@ -96,7 +98,7 @@ class JobParts(NamedTuple):
 
 
 def require_bundle_terms(job: JobCore | Draft) -> None:
-    """Raises InvalidField for a job that a recipe cannot describe."""
+    """Raise InvalidField for a job that a recipe cannot describe."""
     program = job.program
     is_script = kind_of(program).has_wheels or runtime_of(program.digest) is not None
     # The data sets of a native job become large inputs. A run on this machine takes those as plain files.
@@ -217,7 +219,10 @@ def _find_program(recipe: Recipe) -> tuple[Program, bytes]:
 
 
 def _attach_wheels(draft: Draft, run: RecipeRun) -> Draft:
-    """A node on this machine lends those that do not fit into the job."""
+    """Return the draft with as many of the run's wheels as fit into a job, smallest first.
+
+    A node on this machine lends the others.
+    """
     sent: list[bytes] = []
     for wheel in sorted(run.wheels.values(), key=len)[:DEPENDENCIES_MAX]:
         if sum(map(len, sent)) + len(wheel) <= GUARD.module_bytes:

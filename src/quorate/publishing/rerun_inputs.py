@@ -36,8 +36,11 @@ class ReaderInputs(NamedTuple):
 
 
 class GivenInputs(NamedTuple):
-    """`changed` has the paths of the inputs that differ from those of the bundle. `kept` names the carried packages
-    that the `checkout` does not have, and `kept_large` the large inputs."""
+    """The run with the reader's inputs applied, and how those differ from the bundle's.
+
+    `changed` has the paths of the inputs that differ from those of the bundle. `kept` names the carried packages that
+    the `checkout` does not have, and `kept_large` the large inputs.
+    """
 
     run: RecipeRun
     changed: list[str]
@@ -47,7 +50,10 @@ class GivenInputs(NamedTuple):
 
 
 def gather_inputs(run: RecipeRun, options: ReaderInputs, large_folder: Path) -> GivenInputs:
-    """`run` has those large inputs that are in `large_folder`. Raises a UserError before anything is run."""
+    """Apply the reader's files, checkout, standard input and seed to the run.
+
+    `run` has those large inputs that are in `large_folder`. Raises a UserError before anything is run.
+    """
     recipe = run.recipe
     files, large = _read_named_files(run, options.files)
     checkout = Checkout.at(options.checkout).enter_working_folder(recipe) if options.checkout else None

@@ -1,4 +1,7 @@
-"""The key with which a user signs bundles. It belongs to no network, so anybody can have one at once."""
+"""Creates and loads the key with which a user signs bundles.
+
+It belongs to no network, so anybody can have one at once.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,10 @@ KEY_FILE = "signing-key.pem"
 
 
 def find_key_file() -> Path:
-    """A pseudonym has a key of its own, because a shared one would link it to its owner."""
+    """Return the path of the signing key.
+
+    A pseudonym has a key of its own, because a shared one would link it to its owner.
+    """
     from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_keyring
     from quorate.node.config import home_folder
 
@@ -48,7 +54,10 @@ def load_signing_key() -> Ed25519PrivateKey:
 
 
 def prepare_signing(key: Ed25519PrivateKey, action: Action) -> Signing:
-    """Whoever exports a job has run nothing, so the statement names no processor."""
+    """Return the key and the facts that a signature states: action, time, processor and release.
+
+    The statement for an export names no processor, because the exporter has run nothing.
+    """
     makers: dict[str, Literal["amd", "intel"]] = {"amd": "amd", "intel": "intel"}
     processor: Literal["amd", "intel", ""] = "" if action == "exported" else makers.get(host_requirements.maker(), "")
     return Signing(key, action, time_text(now_ms() // 1000 * 1000), processor, __version__)

@@ -50,7 +50,7 @@ def opening_beside(bundle: Path) -> Path:
 
 
 def read_salts(path: Path) -> dict[str, str]:
-    """Raises a UserError."""
+    """Return the salt of each withheld path from an opening file. Raises a UserError."""
     text = read_text(path, "opening", DOCUMENT_BYTES_MAX, "ask the author for the file that --withhold has written")
     try:
         return dict(decode_document(text.encode(), Opening, str(path)).salts)
@@ -61,8 +61,10 @@ def read_salts(path: Path) -> dict[str, str]:
 
 
 def choose_salts(opening: Path, paths: Collection[str]) -> dict[str, str]:
-    """Return the salts of an existing opening, and new ones for further paths. An earlier bundle may have been
-    published already, and nobody could rerun it if its salts were lost."""
+    """Return the salts of an existing opening, and new ones for further paths.
+
+    An earlier bundle may have been published already, and nobody could rerun it if its salts were lost.
+    """
     known = read_salts(opening) if opening.exists() else {}
     return {path: os.urandom(SALT_BYTES).hex() for path in paths} | known
 
@@ -94,7 +96,7 @@ def withhold(run: RecipeRun, salts: Mapping[str, str], *, has_named_seed: bool) 
 
 
 def require_withheld_file(file: InputFile, content: bytes, salts: Mapping[str, str]) -> None:
-    """Raises WrongKey unless this is the file that the author had."""
+    """Raise WrongKey unless this is the file that the author had."""
     name = printable(name_of(file.path))
     if file.path not in salts:
         raise WrongKey(
@@ -114,7 +116,7 @@ def require_withheld_file(file: InputFile, content: bytes, salts: Mapping[str, s
 
 
 def require_no_secret_inputs(run: RecipeRun) -> None:
-    """Raises PolicyRefused."""
+    """Raise PolicyRefused if the bundle would publish a key or a password, or would withhold code."""
     for file in run.recipe.inputs:
         if file.is_withheld and is_code(file.path, run.files[file.path]):
             said = (
@@ -137,7 +139,7 @@ def require_no_secret_inputs(run: RecipeRun) -> None:
 
 
 def _read_searched_part(run: RecipeRun, path: str) -> bytes:
-    """Only the first block of a large input is searched for secrets."""
+    """Return the part of an input that is searched for secrets: all of it, or the first block of a large one."""
     return next(run.large[path].read_blocks(), b"") if path in run.large else run.files[path]
 
 
@@ -158,8 +160,10 @@ def _require_no_passwords_in_addresses(run: RecipeRun) -> None:
 
 
 def require_no_copies(run: RecipeRun, stdout: bytes = b"", outputs: Mapping[str, bytes] = {}) -> None:
-    """Raises PolicyRefused if the bundle would contain a withheld file after all. Only exact copies are found.
-    Large files are left to `require_no_copies_in_large_file`."""
+    """Raise PolicyRefused if the bundle would contain a withheld file after all.
+
+    Only exact copies are found. Large files are left to `require_no_copies_in_large_file`.
+    """
     withheld = {file.path: run.files[file.path] for file in run.recipe.withheld}
     if changed := min(withheld.keys() & outputs.keys(), default=""):
         said = (
@@ -178,7 +182,7 @@ def require_no_copies(run: RecipeRun, stdout: bytes = b"", outputs: Mapping[str,
 
 
 def require_no_copies_in_large_file(run: RecipeRun, path: str, file: StampedFile) -> None:
-    """Raises PolicyRefused if the large input or output `path` contains a withheld file."""
+    """Raise PolicyRefused if the large input or output `path` contains a withheld file."""
     secrets = {run.files[one.path]: one.path for one in run.recipe.withheld if run.files[one.path]}
     if not secrets:
         return

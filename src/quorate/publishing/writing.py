@@ -60,7 +60,7 @@ class VotedRun(NamedTuple):
 
 
 def require_publishable_run(run: RecipeRun) -> None:
-    """Raises a UserError if a reader would refuse the run, or if it would publish a secret."""
+    """Raise a UserError if a reader would refuse the run, or if it would publish a secret."""
     require_no_secret_inputs(run)
     require_no_copies(run)
     try:
@@ -74,8 +74,11 @@ def require_publishable_run(run: RecipeRun) -> None:
 
 
 def require_free_place(path: Path, key: Ed25519PrivateKey, job: str = "") -> None:
-    """Raises InvalidField unless a new bundle can go to `path` without a loss. It may replace an earlier one, unless
-    that has the signature of somebody else, or the receipt of another job than `job`."""
+    """Raise InvalidField unless a new bundle can be written to `path` without a loss.
+
+    It may replace an earlier one, unless that has the signature of somebody else, or the receipt of another job than
+    `job`.
+    """
     if path.suffix.lower() != ".zip" or path.is_dir():
         raise InvalidField(
             f"{path} is not a valid name for a zip file", field="bundle", fix="choose a name such as study.zip"
@@ -111,8 +114,10 @@ def describe_outcome(result: Element) -> RunOutcome:
 def publish(
     draft: LargeFolderDraft, run: RecipeRun, result: Element, signing: Signing, receipt_file: bytes = b""
 ) -> BundleCheck:
-    """Write the bundle of `draft` and its large files, and return what a reader will be told about it. Raises a
-    UserError or a WorldError."""
+    """Write the bundle of `draft` and its large files, and return what a reader will be told about it.
+
+    Raises a UserError or a WorldError.
+    """
     recipe_text = encode_document(run.recipe)
     outcome = describe_outcome(result)
     contents = list_contents(result.files)
@@ -150,7 +155,10 @@ def _check_as_reader(files: Mapping[str, bytes], large_folder: Path) -> BundleCh
 
 
 async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> VotedRun:
-    """The large inputs are stored in `draft`. Raises a UserError for a job that cannot become a bundle."""
+    """Fetch the run, the result and the receipt of a job that providers have voted on.
+
+    The large inputs are stored in `draft`. Raises a UserError for a job that cannot become a bundle.
+    """
     view = await client.status(job)
     if view.has_result and not view.settled:
         view = await client.wait_settled(view.job, SETTLING_S)
@@ -190,8 +198,11 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
 
 
 def encode_receipt_file(receipt: bytes, job: OriginalJob, result: Element) -> bytes:
-    """The salt and the key of the tag let anybody check input and output, but they decrypt nothing. The key of a data
-    set opens only the large inputs, which are published beside the bundle."""
+    """Encode the receipt with the salt and the keys that tie it to the job's input and output.
+
+    The salt and the key of the tag let anybody check input and output, but they decrypt nothing. The key of a data set
+    opens only the large inputs, which are published beside the bundle.
+    """
     keys = job.keys
     salt, out_key = (keys.secret.salt, keys.out_key) if keys else (b"", b"")
     sets = tuple(

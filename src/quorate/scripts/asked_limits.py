@@ -1,4 +1,4 @@
-"""The limits that a user has named for a job."""
+"""Holds the limits that a user has named for a job."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What stays here when a whole folder is sent: the folders of tools, and files of keys and credentials."""
+"""Decides what is left out when a whole folder is sent: the folders of tools, and files of keys and credentials."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ _SECRET = (
 
 
 def is_secret(file: Path, within: Path) -> bool:
-    """Whether a file holds keys or credentials. The folders between `within` and the file count too."""
+    """Return whether a file holds keys or credentials. The folders between `within` and the file count too."""
     real = Path(os.path.realpath(file)) if os.path.islink(file) else file
     folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if real is not file else ())
     if _SECRET_FOLDERS.intersection(folders) or has_secret_name(file.name) or has_secret_name(real.name):
@@ -69,7 +69,10 @@ def is_secret(file: Path, within: Path) -> bool:
 
 
 def has_password_in_address(content: bytes) -> bool:
-    """Whether a text has an address with `USER:PASSWORD@`. A variable or a word such as "password" does not count."""
+    """Return whether a text has an address with `USER:PASSWORD@`.
+
+    A variable or a word such as "password" does not count.
+    """
     if b"\0" in content[:SEARCHED_BYTES_MAX]:
         return False
     return any(not re.fullmatch(_PLACEHOLDER, found[1]) for found in re.finditer(_PASSWORD_IN_ADDRESS, content))
@@ -94,6 +97,7 @@ def has_secret_name(path: str) -> bool:
 
 
 def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:
+    """Return whether the folder is a cache, a node's home or, unless `keeps_packages`, a package environment."""
     if folder.name in CACHES or os.path.lexists(folder / "identity.key"):
         return True
     marks = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
@@ -102,8 +106,10 @@ def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:
 
 @dataclass
 class Sieve:
-    """Decides on each entry of a folder, and keeps account. A container runs its own interpreter, so it
-    `keeps_packages`."""
+    """Decides which entries of a folder are sent, and records those that are left out.
+
+    `keeps_packages` is set for a container, which runs its own interpreter.
+    """
 
     keeps_packages: bool = False
     left_out: list[str] = field(default_factory=list)
@@ -113,6 +119,7 @@ class Sieve:
     """These files pass, because the program would not run without them."""
 
     def passes(self, source: Path, within: Path, *, is_folder: bool) -> bool:
+        """Return whether the file or folder may be sent, and record what `tell` will report about it."""
         if source.name in NEVER_MISSED:
             return False
         if is_folder and (source.name in _SECRET_FOLDERS or is_of_tool(source, keeps_packages=self.keeps_packages)):
@@ -126,6 +133,7 @@ class Sieve:
         return False
 
     def tell(self, note: Callable[[str], None], way: str = "pass one with --file or --dir to send it") -> None:
+        """Warn of the entries that were left out, and of code that is sent although it seems to contain a password."""
         if names := sorted(set(self.left_out), key=lambda name: (name.count("/"), name)):
             note(ImportantNote(f"left out, as keys, credentials or tool directories: {some(names, 8)}; {way}"))
         if names := sorted(set(self.code_with_passwords)):

@@ -26,8 +26,11 @@ OPTIONS_MAX = 8
 
 
 class Need(NamedTuple):
-    """What a script asks for under the name `shown`. `options` would send it: each is `file` or `dir` with its value.
-    It `is_stated` if the script's own text has the name of each file."""
+    """The files that a script asks for under the name `shown`.
+
+    `options` would send them: each is `file` or `dir` with its value. `is_stated` is true if the script's own text has
+    the name of each file.
+    """
 
     shown: str
     files: list[FoundFile]
@@ -40,7 +43,10 @@ class Need(NamedTuple):
 
 
 def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need]) -> RunRequest:
-    """After a no, the request has `needed="skip"`. Raises UnsentFiles with what to type, or TooLarge."""
+    """Return the request with the needed files added, after asking the user where consent is required.
+
+    If the user declines, the request has `needed="skip"`. Raises UnsentFiles with what to type, or TooLarge.
+    """
     if not needs or request.needed == "skip":
         return request
     _require_room(script_name, needs)
@@ -61,7 +67,7 @@ def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need]) -> 
 
 
 def _doubt(need: Need) -> str:
-    """Why only the user can decide on it. Empty if an option may."""
+    """Return why the user must confirm this need, or "" if an option may allow it."""
     here = Path(os.path.realpath("."))
     for file in need.files:
         if here == here.parent or not Path(os.path.realpath(file.source)).is_relative_to(here):
@@ -75,7 +81,10 @@ def _files_of(needs: Iterable[Need]) -> list[FoundFile]:
 
 
 def _described(needs: Sequence[Need]) -> str:
-    """Names that call for care come first, so that none of them hides behind "and 3 more"."""
+    """Describe the needs by their names, number of files and size.
+
+    Names that call for care come first, so that none of them hides behind "and 3 more".
+    """
     names = {need.shown: _doubt(need) or _warning(need) for need in needs}
     careful = [f"{name} [{doubt}]" for name, doubt in names.items() if doubt]
     shown = some([*careful, *(name for name, doubt in names.items() if not doubt)], max(5, len(careful)))
@@ -93,7 +102,7 @@ def _require_room(script_name: str, needs: Sequence[Need]) -> None:
 
 
 def common_name(files: Sequence[FoundFile]) -> str:
-    """The value of an option for the one file, or for the innermost folder that has them all."""
+    """Return the option value that names the one file, or the innermost folder that has them all."""
     path = posixpath.commonpath([file.path for file in files])
     source = files[0].source
     for _ in range(len(Path(files[0].path).parts) - len(Path(path).parts)):
@@ -102,6 +111,7 @@ def common_name(files: Sequence[FoundFile]) -> str:
 
 
 def too_many(script_name: str, shown: str) -> TooLarge:
+    """Return the error for a script that reads more files than a job can have."""
     what = f"the script reads {shown}, which is more than {FILES_MAX:,} files"
     return TooLarge(what, field=script_name, limit=f"{FILES_MAX:,} files", fix=AS_ARCHIVE)
 

@@ -35,7 +35,10 @@ class FoundFile(NamedTuple):
 
 
 def gathered(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> tuple[RunFile, ...]:
-    """The files with their contents, sorted by path. Raises a UserError that names the file."""
+    """Find and read the named files and folders, and return the files sorted by path.
+
+    Raises a UserError that names the file.
+    """
     return read_files(listed(files, folders, sieve))
 
 
@@ -55,7 +58,10 @@ def read_files(found: Sequence[FoundFile]) -> tuple[RunFile, ...]:
 
 
 def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> list[FoundFile]:
-    """Like `gathered`, but nothing is read yet. A file that is named twice counts once."""
+    """Return the named files and those in the named folders, sorted by path, without reading them in.
+
+    A file that is named twice counts once.
+    """
     by_name: dict[str, FoundFile] = {}
     for file in _each(files, folders, sieve or Sieve()):
         first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
@@ -72,7 +78,10 @@ def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve |
 
 
 def placed(named: Named) -> tuple[str, Path]:
-    """The path that the program sees, and the path on this machine. The first is empty for the current folder."""
+    """Return the path that the program sees, and the path on this machine.
+
+    The first is empty for the current folder.
+    """
     text = expanded(named)
     if "=" in text and not os.path.lexists(text):
         name, _, source = text.partition("=")
@@ -94,14 +103,14 @@ def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Ite
 
 
 class _Walk(NamedTuple):
-    """Through the folder `top`. `named` has the paths in the job that options of their own fill."""
+    """A walk through the folder `top`. `named` has the paths in the job that the user has named separately."""
 
     top: Path
     named: set[str]
     sieve: Sieve
 
     def below(self, path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[FoundFile]:
-        """The files in `folder`. `above` has the real paths of the folders that lead to it, from `top` on."""
+        """Yield the files in `folder`. `above` has the real paths of the folders that lead to it, from `top` on."""
         try:
             names = sorted(os.listdir(folder))
         except OSError as fault:
@@ -142,7 +151,7 @@ def _require_inside(path: str, link: Path, above: tuple[Path, ...]) -> None:
 
 
 def named_as(path: str, source: Path) -> str:
-    """The shortest text that `placed` turns into these two."""
+    """Return the shortest text that `placed` turns into `path` and `source`."""
     text = f"./{source}" if str(source).startswith("-") else str(source)
     return text if placed(text)[0] == path else f"{path or '.'}={source}"
 

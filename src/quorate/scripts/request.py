@@ -1,4 +1,4 @@
-"""What a user wants to run, before it becomes a job."""
+"""Describes what a user wants to run, before it becomes a job."""
 
 from __future__ import annotations
 
@@ -17,9 +17,12 @@ from quorate.scripts.job_files import Named
 
 @dataclass(frozen=True, kw_only=True)
 class RunRequest:
-    """What a user wants to run. `inputs` has the standard input of each run; several make an array. `note` gets
-    warnings and news of slow steps, one line each. `data` has names of the data sets under QUORATE_HOME, sets from
-    `Client.data`, or paths of files and folders that the job can only read."""
+    """What a user wants to run.
+
+    `inputs` has the standard input of each run; several make an array. `note` gets warnings and news of slow steps, one
+    line each. `data` has names of the data sets under QUORATE_HOME, sets from `Client.data`, or paths of files and
+    folders that the job can only read.
+    """
 
     program: str | os.PathLike[str]
     arguments: Sequence[str] = ()

@@ -24,15 +24,18 @@ def usual_folders(request: RunRequest) -> JobFolders:
 
 
 def root_names(code: bytes) -> list[str]:
-    """Each NAME that the code may open as `/NAME`, and that this machine has not."""
+    """Return each NAME that the code may open as `/NAME`, and that does not exist there on this machine."""
     names = map(os.fsdecode, set(re.findall(rb"""["']/([\w.-]+)[/"']""", code)))
     return sorted(name for name in names if not os.path.lexists(f"/{name}"))
 
 
 def folders_for(request: RunRequest, code: bytes, paths: Collection[str], *, is_native: bool = False) -> JobFolders:
-    """`paths` are those of the job's files. A save takes the files of the root as they lie, so a script that saves
-    works there. So does one that calls a sent file `/NAME`, as earlier releases allowed. Neither holds for a
-    native script. Raises BadScript."""
+    """Return the working folder and the home folder of the script in its job.
+
+    `paths` are those of the job's files. A script that saves its state works in the root, because a save takes the
+    files from there. So does one that opens a sent file as `/NAME`, as earlier releases allowed. Neither holds for a
+    native script. Raises BadScript.
+    """
     tops = {path.partition("/")[0] for path in paths}
     if not is_native and (re.search(_SAVES, code) or tops.intersection(root_names(code))):
         if far := next((path for path in paths if path.startswith(OUTSIDE)), ""):

@@ -11,7 +11,10 @@ NOTEBOOK_SUFFIX = ".ipynb"
 
 
 class Cell(NamedTuple):
-    """`number` counts all cells from 1. A cell is sure if an error in it stops the job."""
+    """A code cell of a notebook.
+
+    `number` counts all cells from 1. `is_sure` is true if an error in it stops the job.
+    """
 
     number: int
     code: str

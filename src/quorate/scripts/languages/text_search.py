@@ -50,8 +50,11 @@ Use: TypeAlias = Literal["read", "write", "list"]
 
 
 class NamedFiles(NamedTuple):
-    """All are relative to the current folder, and exist. The text has the whole name of the `stated` files; the
-    `matched` ones fit a pattern, or are in a folder that it lists."""
+    """The existing files and folders that a script names, relative to the current folder.
+
+    The text has the whole name of the `stated` files; the `matched` ones fit a pattern, or are in a folder that it
+    lists.
+    """
 
     stated: list[Path]
     matched: list[Path]
@@ -137,8 +140,11 @@ def find_matches(folder: Path, pattern: str) -> Iterator[Path]:
 
 
 def _is_ordinary(file: Path) -> bool:
-    """A word in a text does not show that a file is read. So keys, and files in the folders of tools such as `.git`,
-    are sent only if the user names them, or if a run has looked for them."""
+    """Return whether the file is neither a key nor in the folder of a tool, such as `.git`.
+
+    A word in a text does not show that a file is read. So those files are sent only if the user names them, or if a run
+    has looked for them.
+    """
     sieve = Sieve()
     is_in_plain_folder = all(sieve.passes(folder, Path(), is_folder=True) for folder in file.parents[:-1])
     return is_in_plain_folder and sieve.passes(file, Path(), is_folder=False)

@@ -1,6 +1,6 @@
-"""What a script needs of the user's machine besides files: the time zone, times of change, and a seed.
+"""Collects what a script needs of the user's machine besides files: the time zone, modification times and a seed.
 
-Each is a value for a part of the starter. It is part of the job's input, so it travels only where it can matter.
+Each is a value for a part of the starter. It is part of the job's input, so it is sent only where it can matter.
 """
 
 from __future__ import annotations
@@ -84,14 +84,18 @@ class JobSurroundings(NamedTuple):
 
 
 def own_code(script: str, files: Iterable[RunFile]) -> bytes:
-    """`files` are those of the job, and `script` is the path of one."""
+    """Join the user's own Python code among the job's `files` into one text. `script` is the path of one of them."""
     return b"\n".join(file.content for file in files if file.path == script or _is_own_code(file.path))
 
 
 def world_parts(
     request: RunRequest, code: bytes, files: Iterable[RunFile], *, is_native: bool = False, has_commands: bool = False
 ) -> dict[str, object]:
-    """A job that `has_commands` runs R, a shell or make, which may compare the times of files. Raises a UserError."""
+    """Return the values for the starter's parts that the code needs, and warn of what the job simulates.
+
+    `has_commands` is set for a job that runs R, a shell or make, which may compare the times of files. Raises a
+    UserError.
+    """
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
     # A native script records that it has read the wall clock. Most functions run in the first edition, which cannot.
@@ -141,12 +145,15 @@ def _is_own_code(path: str) -> bool:
 
 
 def works_against_time(code: str) -> bool:
-    """Whether it seems to compute until a time is up. Computing moves the clock only in WebAssembly."""
+    """Return whether the code seems to compute until a deadline. Computing moves the clock only in WebAssembly."""
     return bool(re.search(_HAS_DEADLINE, code)) and "sleep(" not in code
 
 
 def subtracts_times(code: bytes) -> bool:
-    """Whether it seems to measure a duration with the wall clock. This is for runtimes that cannot observe that."""
+    """Return whether the code seems to measure a duration with the wall clock.
+
+    This is for runtimes that cannot observe that.
+    """
     return len(re.findall(_READS_CLOCK, code)) > 1 and bool(re.search(_SUBTRACTS, code))
 
 
@@ -211,7 +218,7 @@ def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object
 
 
 def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
-    """Of the user's files, and of the folders that they lie in."""
+    """Yield the path and the modification time in nanoseconds of the user's files, and of the folders they lie in."""
     sources = {file.path: file.source for file in listed(request.files, request.folders)}
     beside = Path(request.program).parent
     for path in contents.keys() - sources.keys():  # the script, and what it imports or needs

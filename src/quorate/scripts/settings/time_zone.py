@@ -18,14 +18,14 @@ _YEAR_S = 31_557_600
 
 
 class Zone(NamedTuple):
-    """`constants` has the values of time.timezone, altzone, daylight and tzname."""
+    """A time zone as a TZif file. `constants` has the values of time.timezone, altzone, daylight and tzname."""
 
     tzif: bytes
     constants: dict[str, object]
 
 
 def zone_of(given: str | None = None) -> Zone | None:
-    """The zone that this value of TZ names, or else the zone of this process. None for UTC. Raises InvalidField."""
+    """Return the zone that this value of TZ names, or else that of this process; None for UTC. Raises InvalidField."""
     name = os.environ.get("TZ", LOCAL_FILE) if given is None else given
     path = name.removeprefix(":")
     if path == LOCAL_FILE and (not os.path.exists(path) or os.path.realpath(path).endswith("/UTC")):
@@ -77,7 +77,7 @@ def _file_of(name: str) -> bytes:
 
 
 def _of_rule(rule: str) -> bytes:
-    """A file without transitions, for a rule of POSIX such as CET-1CEST,M3.5.0,M10.5.0/3."""
+    """Build a TZif file without transitions for a POSIX rule such as CET-1CEST,M3.5.0,M10.5.0/3."""
     if not any(map(str.isdigit, rule)):
         raise ValueError(rule)
     block = b"TZif2" + bytes(15) + struct.pack(">6l", 0, 0, 0, 0, 1, 1) + bytes(7)

@@ -3,5 +3,7 @@
 job_step         what kind of step a program is, and its own sources
 named_files      the files, folders and programs that the text of a step names
 step_files       which files the steps need, and the user's consent to send them
-native_packing   the program and the settings of a native job
+locking          the interpreters and the packages of a native job
+
+`client/drafting/native_packing.py` builds the program and the settings of a native job.
 """

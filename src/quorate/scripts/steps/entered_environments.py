@@ -1,6 +1,7 @@
-"""Tells a job which commands that enter or fill an environment ask for nothing but what the job has.
+"""Records facts about the project's environment, for commands such as `uv run` or `conda activate` in a job.
 
-The starter's `environment_tools` decides on each command when it runs. This search only prepares that.
+They tell the job which of these commands ask only for what it already has. The starter's `environment_tools` decides on
+each command when it runs.
 """
 
 from __future__ import annotations

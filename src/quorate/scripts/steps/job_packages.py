@@ -18,17 +18,20 @@ if TYPE_CHECKING:
 
 
 class JobNeeds(NamedTuple):
-    """The search for the project's environment files starts in `folder`. Without it, nothing on this machine counts.
+    """What the steps of a native job need, as the input for locking its packages.
+
+    The search for the project's environment files starts in `folder`. Without it, nothing on this machine counts.
 
     `steps` are the Python programs that the user has named, and `helpers` are other Python files of the job, which a
-    step may start. The job may import `modules` although no source names them. `code` has the files, by their paths
-    in the job, of each language that takes its interpreter from conda-forge. Shell scripts and Makefiles of the job
-    seem to start the `programs`; that is None if the job has no such file. `command_folders` has the folder on this
-    machine of each program that is not written in Python, by its path in the job.
+    step may start. The job may import `modules` although no source names them. `code` has the files, by their paths in
+    the job, of each language that takes its interpreter from conda-forge. Shell scripts and Makefiles of the job seem
+    to start the `programs`; that is None if the job has no such file. `command_folders` has the folder on this machine
+    of each program that is not written in Python, by its path in the job.
 
     A web app also gets the `packages` that its framework is known by, does without the `unneeded` ones although its
     project lists them, and runs only on a version that the `pythons` allow. Its Python `follows_pins`, as
-    `choose_python` describes; that of a job does not, so that the job keeps its results."""
+    `choose_python` describes; that of a job does not, so that the job keeps its results.
+    """
 
     folder: Path | None
     options: VersionOptions = VersionOptions()
@@ -45,13 +48,16 @@ class JobNeeds(NamedTuple):
 
 
 class LockedPackages(NamedTuple):
-    """`files` are the user's own packages, and are sealed with the job. `dependencies` are local wheels, and are not.
+    """The interpreters and packages that were locked for a native job.
+
+    `files` are the user's own packages, and are sealed with the job. `dependencies` are local wheels, and are not.
     `versions` has every package, and the interpreters under their names on conda-forge if the job brings them.
 
     `summary` has the first lines of the command's output, as in ("python", "3.8 with pandas 1.0.3 and 41 more, from
-    Pipfile.lock"). The `warnings` are about changed versions and about secrecy, so they are never left out.
-    `private` names the packages from a private index, whether they are sealed or not. `local_wheels` has the file
-    names of all local wheels, also of those that are too large for `dependencies`."""
+    Pipfile.lock"). The `warnings` are about changed versions and about secrecy, so they are never left out. `private`
+    names the packages from a private index, whether they are sealed or not. `local_wheels` has the file names of all
+    local wheels, also of those that are too large for `dependencies`.
+    """
 
     lock: EnvironmentLock
     files: tuple[RunFile, ...] = ()

@@ -28,8 +28,11 @@ _MAKE_OPTION = re.compile(r"(?:-([fC])|--(file|makefile|directory)=?)(.*)")
 
 
 class JobStep(NamedTuple):
-    """`path` is its file in the job, and `source` that file on this machine. `files` has the sources that are sent
-    without a question. The other fields are for Python; `read` is None if the step cannot run natively."""
+    """One program of a job.
+
+    `path` is its file in the job, and `source` that file on this machine. `files` has the sources that are sent without
+    a question. The other fields are for Python; `read` is None if the step cannot run natively.
+    """
 
     kind: StepKind
     path: str
@@ -43,12 +46,12 @@ class JobStep(NamedTuple):
 
     @property
     def name(self) -> str:
-        """What messages call it."""
+        """The name of the step in messages."""
         return (self.script.function or self.script.module or self.path) if self.script else self.path
 
 
 def kind_of_file(path: Path, *, is_named: bool = False) -> StepKind | None:
-    """Return the kind of a script that is not written in Python. It `is_named` if the user has made it a step."""
+    """Return the kind of a script that is not written in Python. `is_named` says that the user has made it a step."""
     types = [one for one in COMMAND_TYPES.values() if is_named or not one.must_be_named]
     for one in types:
         if path.name in one.file_names or path.suffix.lower() in map(str.lower, one.suffixes):
@@ -99,7 +102,10 @@ def makefile_of(arguments: Sequence[str]) -> Path | None:
 
 
 def command_step(kind: StepKind, program: Named, arguments: Sequence[str]) -> JobStep:
-    """`arguments` are needed to find a Makefile. The caller adds them to the step. Raises a UserError."""
+    """Read a program that is not written in Python, and return it as a step.
+
+    `arguments` only serve to find a Makefile; the caller adds them to the step. Raises a UserError.
+    """
     is_make_command = os.fspath(program) == MAKE
     path, source = placed((is_make_command and makefile_of(arguments)) or program)
     if is_make_command and not Path(os.path.abspath(source)).is_relative_to(Path.cwd()):

@@ -66,7 +66,7 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
 
 
 class _PythonJob:
-    """Without `remembers`, earlier answers of the indexes do not count."""
+    """Locks the packages of a job that uses Python. If `remembers` is false, cached index answers are ignored."""
 
     def __init__(self, needs: JobNeeds, note: Callable[[str], None], *, remembers: bool) -> None:
         self._needs = needs
@@ -127,7 +127,11 @@ class _PythonJob:
         )
 
     def _find_packages(self) -> _Attempt:
-        """A function stays on the root if its packages can, because the providers of release 0.3.0 have only that."""
+        """Choose the version of Python from the available hints, and resolve the packages for it.
+
+        A function stays on the Python of the root file system if its packages can, because the providers of release
+        0.3.0 have only that.
+        """
         active = self._active
         as_of = self._needs.options.as_of
         hints = [PythonRequest(active.python, active.name)] if active and active.python else []
@@ -148,7 +152,10 @@ class _PythonJob:
         return self._attempt([*self._find_started_python(), *hints, *self._find_activated_python()])
 
     def _find_started_python(self) -> list[PythonRequest]:
-        """A shell script or a Makefile may start `python3.8`, or the Python in the folder of an environment."""
+        """Return the versions of Python that a shell script or a Makefile starts.
+
+        It may start `python3.8`, or the Python in the folder of an environment.
+        """
         programs = self._needs.programs or frozenset[str]()
         versions = [name.removeprefix("python") for name in programs if name.removeprefix("python") in PYTHON_VERSIONS]
         if len(versions) == 1:
@@ -157,7 +164,10 @@ class _PythonJob:
         return [PythonRequest(each.python, each.name) for each in entered]
 
     def _find_activated_python(self) -> list[PythonRequest]:
-        """It counts although the job imports nothing from that environment, because versions compute differently."""
+        """Return the version of Python of the activated environment, if that applies to the job.
+
+        It counts even if the job imports nothing from that environment, because versions compute differently.
+        """
         needs = self._needs
         is_apart = self._is_function or self._projects.is_closed or needs.options.packages_from or not needs.folder
         activated = None if is_apart else activated_python()
@@ -199,7 +209,10 @@ class _PythonJob:
         return _Attempt(choice, wanted, locking, locking.wheels(), faults)
 
     def _let_conda_choose(self, choice: PythonChoice) -> PythonChoice:
-        """The packages of an environment file may exist for only some versions of Python."""
+        """Return the choice with a version of Python for which conda can solve the environment file.
+
+        Its packages may exist for only some versions.
+        """
         assert self._files.python_source is not None
         lowest = choice.allowed[0]
         highest = int(choice.allowed[-1].partition(".")[2])
@@ -247,7 +260,10 @@ class _PythonJob:
         yield from self._projects.warn_of_unread()
 
     def _suggest_date(self, attempt: _Attempt) -> Iterator[str]:
-        """Asking git is cheap, and the index has said when each wheel was published."""
+        """Yield advice to use the date of the last commit, if unpinned packages are newer than that commit.
+
+        This is cheap: it asks git once, and the index has already said when each wheel was published.
+        """
         declared = attempt.wanted.declared
         folder = self._projects.folder
         if self._needs.options.as_of or self._is_function or not (folder and self._files.folders) or self._active:

@@ -26,7 +26,7 @@ def files_named_in(source: Path, content: bytes, kind: StepKind | None = None) -
 
 
 def is_mentioned(path: str, text: str) -> bool:
-    """Whether the text names this source file, or a pattern for the files with its suffix."""
+    """Return whether the text names this source file, or a pattern for the files with its suffix."""
     name = Path(path).name
     suffix = Path(path).suffix
     if name in MAKEFILES:

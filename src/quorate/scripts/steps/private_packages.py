@@ -31,8 +31,10 @@ VARIABLE = "QUORATE_PUBLIC_PACKAGES"
 def take_private_wheels(
     wheels: dict[str, FoundWheel], declared: DeclaredPackages, catalog: Catalog, note: Callable[[str], None]
 ) -> tuple[str, ...]:
-    """Return the names of the private packages, and make local files of their `wheels`. No provider is expected to
-    have their index. Raises a UserError, or a WorldError if an index fails."""
+    """Return the names of the private packages, and replace their entries in `wheels` with downloaded files.
+
+    No provider is expected to have their index. Raises a UserError, or a WorldError if an index fails.
+    """
     candidates = {
         name: (found, declared.index_of(name))
         for name, found in wheels.items()
@@ -64,14 +66,14 @@ def require_consent(request: RunRequest, locked: LockedPackages) -> None:
 
 
 def refuse_in_bundle(private: Sequence[str]) -> None:
-    """Raises PolicyRefused if there is any such package, because nothing in a bundle is sealed."""
+    """Raise PolicyRefused if there is any private package, because nothing in a bundle is sealed."""
     if private:
         what = f"the bundle would publish {some(private)} from your private index"
         raise PolicyRefused(what, field="bundle", fix=_suggest_consent(private))
 
 
 def refuse_in_service(locked: LockedPackages) -> None:
-    """Raises PolicyRefused if members would have to keep a private wheel in their store, which is not encrypted."""
+    """Raise PolicyRefused if members would have to keep a private wheel in their store, which is not encrypted."""
     unsealed = {normalised(wheel.package) for wheel in locked.lock.wheels}
     if exposed := [name for name in locked.private if name in unsealed]:
         what = f"the members would store {some(exposed)} from your private index unencrypted"

@@ -28,8 +28,11 @@ from quorate.scripts.working_folder import usual_folders
 
 
 class SettledFiles(NamedTuple):
-    """`request` names all files that are sent. `sieve` has the folders that the steps expect, and the files that their
-    patterns do not get. `writes` has patterns for what they write outside the working folder."""
+    """The files and folders that a job gets, after the user's consent.
+
+    `request` names all files that are sent. `sieve` has the folders that the steps expect, and the files that their
+    patterns do not get. `writes` has patterns for what they write outside the working folder.
+    """
 
     request: RunRequest
     sieve: Sieve
@@ -39,7 +42,10 @@ class SettledFiles(NamedTuple):
 def settle_files(
     request: RunRequest, steps: Sequence[JobStep], own: Mapping[str, bytes], in_data: Sequence[str]
 ) -> SettledFiles:
-    """`own` has the files that are sent with the steps, and `in_data` the paths in data sets. Raises a UserError."""
+    """Find the files that the steps need, and add them to the request with the user's consent.
+
+    `own` has the files that are sent with the steps, and `in_data` the paths in data sets. Raises a UserError.
+    """
     needs: list[Need] = []
     scripts: list[ScriptNeeds] = []
     for number, step in enumerate(steps):
@@ -83,12 +89,15 @@ def clean_started_scripts(
 
 
 def needs_of_found_scripts(request: RunRequest, sent: Collection[str], found: Sequence[Need]) -> list[Need]:
-    """Return the files that are named by scripts which a run has lacked. Otherwise each could cost another run."""
+    """Return the files that are named in the scripts which the last run lacked.
+
+    Otherwise each could cost another run.
+    """
     return list(_TextSearch(request, sent, found).needs(()))
 
 
 def _read_code_of(source: Path) -> bytes:
-    """Of a notebook, return its cells. In its JSON, the quotes of the code are escaped."""
+    """Read the code of a file: for a notebook its cells, because the quotes in its JSON are escaped."""
     is_notebook = source.suffix.lower() == NOTEBOOK_SUFFIX
     with source.open("rb") as file:
         content = file.read(INPUT_BYTES_MAX if is_notebook else SOURCE_BYTES_MAX)
@@ -135,7 +144,10 @@ class _TextSearch:
                     due.append(path)
 
     def _may_guess(self, source: Path) -> bool:
-        """Data is not published unasked merely because a text has its name. The run shows whether it is read."""
+        """Return whether the file may be requested merely because a text has its name.
+
+        Data is not published unasked for that reason alone. The run shows whether it is read.
+        """
         return not (self._request.public and self._request.needed == "send") or is_code(source)
 
     def _needs_of(self, sources: Iterable[Path], is_stated: bool) -> Iterator[Need]:

@@ -60,7 +60,10 @@ def needs_python(needs: JobNeeds) -> bool:
 
 
 def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
-    """What a helper imports is optional: only the run can tell whether a step starts it."""
+    """Add the packages that the job's code imports or starts to `wanted`, and return the steps' unresolved imports.
+
+    What a helper imports is optional: only the run can tell whether a step starts it.
+    """
     faults = [fault for read in needs.steps for fault in _add_imports(wanted, read, Reach.SURELY)]
     for read in needs.helpers:
         list(_add_imports(wanted, read, Reach.PERHAPS))
@@ -106,7 +109,11 @@ def _add_imports(wanted: WantedPackages, read: ReadScript, most: Reach) -> Itera
 
 
 def _on_demand(wanted: WantedPackages, read: ReadScript, modules: Sequence[str]) -> list[str]:
-    """A project that has locked its packages, or lists BeautifulSoup without a parser, has computed without more."""
+    """Return the modules that the imported libraries may load on demand.
+
+    A project that has locked its packages, or lists BeautifulSoup without a parser, gets fewer: its results were
+    computed without them.
+    """
     declared = wanted.declared
     names = [name for name in imported_on_demand(modules, read.code) if name not in read.importer.own]
     if declared.hashes:

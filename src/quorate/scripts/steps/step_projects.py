@@ -20,8 +20,11 @@ from quorate.scripts.steps.job_packages import JobNeeds
 
 
 class StepProjects:
-    """`python` has the files for Python, whose search has started in `folder`. If the job `is_closed`, only script
-    blocks decide on Python. Raises a UserError."""
+    """Finds the project files that apply to the steps of a job.
+
+    `python` has the files for Python, whose search has started in `folder`. If `is_closed` is set, only script blocks
+    decide on Python. Raises a UserError.
+    """
 
     def __init__(self, needs: JobNeeds, *, has_python: bool) -> None:
         self._needs = needs
@@ -41,7 +44,10 @@ class StepProjects:
         self._other_folder = self._choose_folder(needs.command_folders, self._other_paths) if others else self.folder
 
     def conda_project(self) -> CondaProject:
-        """A nearer project, or a script's own block, keeps the Python of an environment file out. Raises UnmetPin."""
+        """Return the conda project of the job, combined from those of its languages.
+
+        A nearer project, or a script's own block, overrides the Python of an environment file. Raises UnmetPin.
+        """
         languages = self._languages
         if self.python.python_source and languages.has_python:
             project = self.python.conda
@@ -76,7 +82,10 @@ class StepProjects:
         return describe_unread(searched, read, languages)
 
     def _choose_folder(self, folders: Mapping[str, Path], paths_of: Callable[[Path], set[Path]]) -> Path | None:
-        """`folders` has the folder of each program by its name."""
+        """Return the folder whose project files include those of all other programs, or raise UnmetPin.
+
+        `folders` has the folder of each program by its name.
+        """
         if self._needs.folder is None or len(set(folders.values())) < 2:
             return self._needs.folder and next(iter(folders.values()), self._needs.folder)
         paths = {name: paths_of(folder) for name, folder in folders.items()}

@@ -18,7 +18,7 @@ class _Silent(argparse.ArgumentParser):
 
 
 class ScriptParser:
-    """`types` has what each option gave as its `type`."""
+    """A model of a script's `ArgumentParser`. `types` has what each option gave as its `type`."""
 
     def __init__(self) -> None:
         self._parser = _Silent(add_help=False)
@@ -42,7 +42,7 @@ class ScriptParser:
         self._is_understood = False
 
     def parsed(self, words: Sequence[Any]) -> dict[str, Any]:
-        """Empty if that cannot be told."""
+        """Return the value of each option for these arguments, or an empty dict if the values cannot be determined."""
         with suppress(TypeError, ValueError, AttributeError, argparse.ArgumentError):
             values, rest = self._parser.parse_known_args(words)
             if self._is_understood and not rest:
@@ -51,7 +51,7 @@ class ScriptParser:
 
 
 def converted(value: Any, kind: str) -> Any:
-    """`kind` is the full name of the option's type."""
+    """Convert an option's value to the type with the full name `kind`, or return UNKNOWN if that is not possible."""
     if isinstance(value, list):
         return [converted(each, kind) for each in value]
     if not isinstance(value, str) or kind == "str":

@@ -58,8 +58,11 @@ _COMPARISONS: Mapping[type, Callable[[Any, Any], Any]] = {
 
 
 class Scene(NamedTuple):
-    """What a script finds around it. `sources` has it and its modules by their paths in the job. `file_of` gives the
-    `__file__` of each. `answer` says whether a name exists, is a file or is a folder, given the uses so far."""
+    """The surroundings in which a script is interpreted.
+
+    `sources` has the script and its modules by their paths in the job. `file_of` gives the `__file__` of each. `answer`
+    says whether a name exists, is a file or is a folder, given the uses so far.
+    """
 
     sources: Mapping[str, bytes]
     file_of: Callable[[str], str]
@@ -69,7 +72,7 @@ class Scene(NamedTuple):
 
 
 class _Leave(Exception):
-    """The rest of a block is not run."""
+    """Raised to skip the rest of a block, as `return`, `raise`, `break` and `continue` do."""
 
     def __init__(self, how: type, value: Any = None) -> None:
         self.how = how
@@ -81,8 +84,11 @@ class _TooLong(Exception):
 
 
 def file_uses(stage: Scene, script: str, function: str = "", calls: Sequence[Any] = ()) -> list[PathUse]:
-    """With `function`, the script only defines it, and `calls` has its globals, then the arguments and the keywords of
-    each call."""
+    """Interpret the script, and return its uses of files.
+
+    With `function`, the script only defines it, and `calls` has its globals, then the arguments and the keywords of
+    each call.
+    """
     rehearsal = _Rehearsal(stage)
     with suppress(_TooLong, RecursionError):
         rehearsal.whole(script, function, calls)
@@ -127,7 +133,10 @@ class _Rehearsal:
         return names
 
     def _imported(self, name: str, folder: str | None = None) -> Any:
-        """A relative import starts from `folder`."""
+        """Return the bindings of the user's module `name`, or a Foreign for any other module.
+
+        A relative import starts from `folder`.
+        """
         stem = posixpath.normpath(posixpath.join(folder or "", name.replace(".", "/")))
         ends = (f"/{stem}.py", f"/{stem}/__init__.py")
         paths = (path for path in self._stage.sources if f"/{path}".endswith(ends))
@@ -215,7 +224,7 @@ class _Rehearsal:
 
     @contextmanager
     def _inexact(self, *, is_sure: bool) -> Iterator[None]:
-        """For code that runs an unknown number of times."""
+        """Treat the code in the `with` block as running an unknown number of times."""
         before = self._is_sure, self._is_exact
         self._is_sure = self._is_sure and is_sure
         self._is_exact = False
@@ -225,7 +234,10 @@ class _Rehearsal:
             self._is_sure, self._is_exact = before
 
     def _perhaps(self, bodies: list[list[ast.stmt]], names: Bindings, *, first_is_sure: bool = False) -> None:
-        """One of the bodies runs. A variable stays known if all that go on agree on it."""
+        """Interpret alternative branches, of which an unknown one runs.
+
+        A variable stays known if all branches that reach their end agree on it.
+        """
         before = names.values
         ends = []
         may_skip = False
@@ -360,7 +372,7 @@ class _Rehearsal:
     def _comprehension(
         self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp, names: Bindings
     ) -> Any:
-        """It is rehearsed as the loops that it stands for."""
+        """Interpret a comprehension as the loops that it stands for."""
         item = ast.Tuple([node.key, node.value]) if isinstance(node, ast.DictComp) else node.elt
         body: ast.stmt = ast.Expr(ast.Call(ast.Attribute(ast.Name(ANY), "append"), [item], []))
         for each in reversed(node.generators):
@@ -427,7 +439,10 @@ class _Rehearsal:
         return UNKNOWN
 
     def _run(self, function: OwnFunction, given: list[Any] | None, named: dict[str, Any]) -> Any:
-        """Without `given`, the arguments are unknown."""
+        """Interpret a call of the user's function, and return its value.
+
+        If `given` is None, the arguments are unknown.
+        """
         node = function.node
         signature = function.node.args
         outer = function.names

@@ -17,7 +17,7 @@ _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 @dataclass(eq=False)
 class Bindings:
-    """A module, a class, an object or a call. What it lacks is looked up in `outer`."""
+    """The variables of a module, a class, an object or a call. A missing name is looked up in `outer`."""
 
     values: dict[str, Any] = field(default_factory=dict)
     outer: Bindings | None = None
@@ -52,7 +52,7 @@ def truth_of(value: Any) -> bool | None:
 
 
 def held(value: Any) -> Any:
-    """A value of the running program as the rehearsal holds it."""
+    """Convert a real Python value into the form that the abstract interpreter uses."""
     if isinstance(value, list | tuple) and len(value) <= ITEMS_MAX:
         return [held(each) for each in value]
     if isinstance(value, dict):
@@ -82,6 +82,7 @@ def builtin_result(name: str, given: list[Any]) -> Any:
 
 
 def combined(left: Any, op: ast.operator, right: Any) -> Any:
+    """Return the result of a binary operator, or UNKNOWN."""
     if isinstance(op, ast.Div) and (isinstance(left, PathText) or isinstance(right, str)):
         return PathText(joined(left, right))
     if isinstance(op, ast.Mod) and isinstance(left, str):
@@ -94,6 +95,7 @@ def combined(left: Any, op: ast.operator, right: Any) -> Any:
 
 
 def bounded(value: Any) -> Any:
+    """Return the value, or UNKNOWN if it is a very long string or list."""
     return UNKNOWN if isinstance(value, str | list) and len(value) > 2000 else value
 
 
@@ -107,6 +109,7 @@ def item_of(owner: Any, index: Any) -> Any:
 
 
 def forget(container: Any) -> None:
+    """Replace the content of a list or a dict with UNKNOWN, in place."""
     if isinstance(container, list):
         container[:] = [UNKNOWN]
     elif isinstance(container, dict):
@@ -115,7 +118,10 @@ def forget(container: Any) -> None:
 
 
 def agreed_on(ends: list[dict[str, Any]]) -> dict[str, Any]:
-    """A name that only some of them have, such as a module that is imported with care, keeps its value."""
+    """Merge the variables of several branches, and make those UNKNOWN on which they disagree.
+
+    A name that only some of them have, such as a module that is imported under `try`, keeps its value.
+    """
     agreed: dict[str, Any] = {}
     for values in ends:
         for name, value in values.items():

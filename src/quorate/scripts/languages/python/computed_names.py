@@ -28,7 +28,10 @@ _CALLS: Mapping[str, Callable[..., str]] = {
 
 
 class ComputedNames:
-    """`known` has the values of names such as `__file__`."""
+    """Finds the strings that the expressions of one file may evaluate to.
+
+    `known` has the values of names such as `__file__`.
+    """
 
     def __init__(self, file: PythonFile, known: Mapping[str, str]) -> None:
         self._file = file
@@ -44,7 +47,7 @@ class ComputedNames:
                 self._given.setdefault(file.dotted(node.target), []).append(node.iter)
 
     def values(self, node: ast.AST, depth: int = 0) -> list[str]:
-        """The texts that an expression may be, or hold."""
+        """Return the strings that an expression may evaluate to or contain."""
         found = self._values(node, depth + 1) if depth < _DEPTH_MAX else ()
         return list(dict.fromkeys(islice(found, VALUES_MAX))) or [ANY]
 

@@ -18,7 +18,10 @@ _ONLY_OPTIONS = re.compile(r"\^?(--\w[\w-]*|-h)(=.*|\s*/\s*--[\w-]+)?")
 
 
 class DeclaredOptions:
-    """`reads_arguments` says whether any of the files may look at the command line."""
+    """The command-line options that some Python files declare.
+
+    `reads_arguments` says whether any of the files may look at the command line.
+    """
 
     def __init__(self, files: Sequence[PythonFile]) -> None:
         nodes = [(file, node) for file in files for node in file.reach]
@@ -35,12 +38,13 @@ class DeclaredOptions:
         self._abbreviates = bool(self._libraries & _ABBREVIATING) and not self._is_off("allow_abbrev")
 
     def takes(self, option: str) -> bool:
+        """Return whether the script accepts this option, also as an abbreviation."""
         option = option.replace("_", "-")
         longer = [name for name in self._names if name.startswith(option)]
         return option in longer or (self._abbreviates and len(longer) == 1)
 
     def default_of(self, option: str) -> str | None:
-        """The text that the script takes without this option, if its declaration shows one."""
+        """Return the option's default as a string, or None if its declaration shows no constant."""
         for _, call in self._calls:
             if any(isinstance(flag, ast.Constant) and flag.value == option for flag in call.args):
                 given = (each.value for each in call.keywords if each.arg == "default")
@@ -58,7 +62,7 @@ class DeclaredOptions:
         yield from (f"--{name.removesuffix('=')}" for name in self._bare_names())
 
     def _bare_names(self) -> Iterator[str]:
-        """Names that become options, but have no hyphens in the text."""
+        """Yield the names that become options, but have no leading hyphens in the source."""
         is_computed = "getopt" in self._libraries or "absl" in self._libraries or self._computes_names()
         if is_computed:
             yield from (text for text in self._texts if re.fullmatch(r"[\w-]+=?", text))
@@ -70,7 +74,7 @@ class DeclaredOptions:
             yield from (one.arg for node in self._commands() for one in (*node.args.args, *node.args.kwonlyargs))
 
     def _computes_names(self) -> bool:
-        """As in `f"--{name}"`, `word.lstrip("-")` or `word[2:]`."""
+        """Return whether the code computes option names, as in `f"--{name}"`, `word.lstrip("-")` or `word[2:]`."""
         if any(text in ("--", "--%s", "--{}") for text in self._texts):
             return True
         if not self._libraries and any(map(_cuts_hyphens, self._nodes)):
@@ -82,7 +86,10 @@ class DeclaredOptions:
         )
 
     def _commands(self) -> list[ast.FunctionDef | ast.AsyncFunctionDef]:
-        """The functions that are decorated or handed over. Fire may offer any function or method."""
+        """Return the functions that may be commands: those that are decorated or passed to a call.
+
+        Fire may offer any function or method.
+        """
         functions = [node for node in self._nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
         handed = {getattr(one, "id", "") for _, call in self._calls for one in call.args}
         fired = [call.args[:1] for name, call in self._calls if name.endswith(".Fire")]
@@ -91,14 +98,17 @@ class DeclaredOptions:
         return [node for node in functions if node.decorator_list or node.name in handed]
 
     def _is_off(self, setting: str) -> bool:
-        """In each parser. One that is only the parent of others has no help."""
+        """Return whether every `ArgumentParser` turns this setting off.
+
+        One is not enough, because a parser that is only the parent of others has no help.
+        """
         parsers = [call for name, call in self._calls if name.endswith("ArgumentParser")]
         values = [next((each.value for each in call.keywords if each.arg == setting), None) for call in parsers]
         return bool(values) and all(isinstance(value, ast.Constant) and not value.value for value in values)
 
 
 def _cuts_hyphens(node: ast.AST) -> bool:
-    """`sys.argv[2:]` cuts off words, not letters."""
+    """Return whether the node is a slice like `word[2:]`. `sys.argv[2:]` does not count, because it drops words."""
     match node:
         case ast.Subscript(value=whole, slice=ast.Slice(lower=ast.Constant(value=2), upper=None)):
             return getattr(whole, "attr", getattr(whole, "id", "")) != "argv"

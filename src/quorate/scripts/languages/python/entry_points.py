@@ -32,7 +32,7 @@ _RUN_FILES = ("doctest", "unittest", "pytest", "cProfile", "profile", "trace", "
 
 
 def is_python(program: Named) -> bool:
-    """`-m NAME` is one word here."""
+    """Return whether the program is a Python script, notebook, package or module. `-m NAME` is passed as one word."""
     path = Path(program)
     if os.fspath(program).startswith(MODULE + " "):
         return True
@@ -47,7 +47,7 @@ def is_python(program: Named) -> bool:
 
 
 def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
-    """Raises a UserError."""
+    """Read the Python program that `program` names, and return it as a Script. Raises a UserError."""
     if (text := os.fspath(program)).startswith(MODULE + " "):
         return _module(text.removeprefix(MODULE + " "), arguments)
     if os.path.isdir(program):
@@ -65,7 +65,7 @@ def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
 
 
 def start_of(script: Script, own: OwnModules) -> tuple[Start, dict[str, object]]:
-    """Also returns the value for the starter's part `project`, if the script needs that."""
+    """Return how the script starts, and the value for the starter's part `project` if the script needs that."""
     layout = script.layout
     main = tuple[str, ...]()
     if script.function:
@@ -82,7 +82,7 @@ def start_of(script: Script, own: OwnModules) -> tuple[Start, dict[str, object]]
 
 
 def _needs_package(script: Script) -> bool:
-    """Whether its relative imports would fail if it ran as a file."""
+    """Return whether the script's relative imports would fail if it ran as a file."""
     if not _RELATIVE.search(script.source) or not script.path.endswith(".py"):
         return False
     try:
@@ -133,7 +133,7 @@ def _module(name: str, arguments: Sequence[str]) -> Script:
 
 
 def _run_by(module: str, arguments: Sequence[str]) -> Iterator[Path | str]:
-    """The files and modules that a runner of tests, or a profiler, loads."""
+    """Yield the files and modules that a test runner or a profiler loads."""
     words = [word.rpartition("=")[2].partition("::")[0] for word in arguments if word[:1] != "-" or "=" in word]
     files = [Path(os.path.abspath(word)) for word in words if word.endswith(".py") and os.path.isfile(word)]
     yield from files

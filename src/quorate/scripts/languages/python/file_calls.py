@@ -1,6 +1,7 @@
-"""What the calls of Python's libraries do with the names of files: how they build them, and which ones they use.
+"""Models how calls of Python's libraries build file names, and which files they use.
 
-A name is a text. It may hold marks for what the script's text does not tell, and for the folders that it starts from.
+A name is a string. It may hold marks for the parts that the source does not show, and for the folder that it starts
+from.
 """
 
 from __future__ import annotations
@@ -25,12 +26,15 @@ RESOURCE_CALL = re.compile(r"importlib[._]resources\.(files|path|(read|open)_(te
 
 
 class PathText(str):
-    """A `pathlib.Path`."""
+    """A string that stands for a `pathlib.Path`."""
 
 
 class PathUse(NamedTuple):
-    """`change` needs the old content, and `write` does not. For `list`, `pattern` says which entries of the folder
-    `name` are meant; wildcards match hidden names if it `sees_hidden`. An optional file may be missing."""
+    """One use of a file or folder by a script.
+
+    `change` needs the old content, and `write` does not. For `list`, `pattern` says which entries of the folder `name`
+    are meant; wildcards match hidden names if it `sees_hidden`. An optional file may be missing.
+    """
 
     kind: UseKind
     name: str
@@ -64,7 +68,7 @@ _TEXT_METHODS_WHOLE = (*_TEXT_METHODS, "split", "rsplit", "startswith", "endswit
 
 
 def tree_of(source: bytes) -> ast.Module:
-    """Raises BadScript."""
+    """Parse the source, allowing top-level `await`. Raises BadScript."""
     try:
         with warnings.catch_warnings(action="ignore"):
             return ast.parse(source)
@@ -87,6 +91,7 @@ def text_of(value: object, form: object = "") -> str:
 
 
 def joined(*parts: object) -> str:
+    """Join the parts into a path, as `os.path.join` does. A part that begins with a folder mark is absolute."""
     whole = ""
     for part in map(text_of, parts):
         whole = part if part.startswith((SCRIPT_FOLDER, WORKING_FOLDER)) else posixpath.join(whole, part)
@@ -145,7 +150,7 @@ _PATH_METHODS: Mapping[str, Callable[..., str]] = {
 
 
 def built_name(called: str, given: list[Any]) -> Any:
-    """What a function of the standard library makes of texts."""
+    """Return the result of a path function of the standard library for these arguments, or UNKNOWN."""
     try:
         return _BUILDERS[called](*map(text_of, given)) if called in _BUILDERS else UNKNOWN
     except TypeError:
@@ -178,7 +183,7 @@ def percent_format(text: str, values: list[Any]) -> str:
 
 
 def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUse]:
-    """What a call does with files. The path whose method is called is the first of `given`."""
+    """Return the uses of files that a call makes. For a method of a path, that path is the first of `given`."""
     last = called.rpartition(".")[2]
     by_keyword = [value for key, value in named.items() if re.fullmatch(_NAME_KEYWORDS, key)]
     names = [*given, *by_keyword]
@@ -211,7 +216,7 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUs
 
 
 def _of_tables(called: str, name: str) -> list[PathUse]:
-    """Libraries for tables take a pattern or a folder in the place of a file."""
+    """Return the uses by a table library that accepts a pattern or a folder instead of a file."""
     if "*" in name and re.fullmatch(_TAKES_PATTERNS, called):
         return [_matching(name)]
     if ANY not in name and re.fullmatch(_TAKES_FOLDERS, called):
@@ -220,7 +225,7 @@ def _of_tables(called: str, name: str) -> list[PathUse]:
 
 
 def _in_sql(text: str) -> Iterator[PathUse]:
-    """DuckDB takes a file in the place of a table."""
+    """Yield the files that an SQL statement names. DuckDB accepts a file instead of a table."""
     for word, quoted in re.findall(_SQL_NAMES, text):
         kind: UseKind = "write" if word.lower() == "to" else "change" if word.lower() == "attach" else "read"
         for name in re.findall(r"""["']([^"',]*[.*][^"',]*)["']""", quoted):
@@ -280,7 +285,7 @@ def _listing(called: str, folder: str, second: str, named: dict[str, Any]) -> Pa
 
 
 def entry_of(called: str, use: PathUse) -> Any:
-    """What stands for each item that a listing yields."""
+    """Return the abstract value that stands for each item of a listing."""
     if called == "os.listdir":
         return ANY
     if "**" in use.pattern or not called.startswith(("glob.", "Path.")):
@@ -290,8 +295,10 @@ def entry_of(called: str, use: PathUse) -> Any:
 
 
 def resource_of(given: list[object], sources: Iterable[str], file_of: Callable[[str], str]) -> PathText | None:
-    """The data file of an own package that `importlib.resources` or `pkgutil.get_data` names. `given` has a module or
-    its name, and then the names below it. `sources` has the paths of the own modules."""
+    """Return the data file in the user's own package that `importlib.resources` or `pkgutil.get_data` names.
+
+    `given` has a module or its name, and then the names below it. `sources` has the paths of the user's modules.
+    """
     anchor = getattr(given[0], "path", given[0]) if given else None
     if not isinstance(anchor, str):
         return None

@@ -38,8 +38,11 @@ _OUTPUT_OPTION = r"(?i)-o|--?(out|dest|save|target|log|report|result|export|writ
 
 
 class ScriptNeeds:
-    """`own` has the files that are sent with the script, and `in_data` the paths of the data sets. After `found`,
-    `request` also names the files that the user has given under another path."""
+    """Finds the files and folders that one Python script needs and its job lacks.
+
+    `own` has the files that are sent with the script, and `in_data` the paths of the data sets. After `found`,
+    `request` also names the files that the user has given under another path.
+    """
 
     def __init__(self, request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]) -> None:
         self.request = request
@@ -75,7 +78,7 @@ class ScriptNeeds:
             base = base_after(use, base)
 
     def _answer(self, called: str, name: str, uses: Sequence[PathUse]) -> bool | None:
-        """What `exists` and its kind would say to `python` here. None if the run decides that."""
+        """Return what `exists`, `is_file` or `is_dir` would answer here, or None if only the run can tell."""
         if ANY in name or not re.search(r"(exists|is_?file|is_?dir)$", called) or len(uses) > 300:
             return None
         *before, (use, place) = [
@@ -89,7 +92,10 @@ class ScriptNeeds:
         return bool(kind) and called.endswith((kind, "exists"))
 
     def _arguments(self) -> Iterator[PathUse]:
-        """Arguments that the rehearsal has lost sight of are probably what the script reads by unknown names."""
+        """Yield uses for the command-line arguments that name existing files or folders.
+
+        If the interpreter has lost track of an argument, that is probably what the script reads under an unknown name.
+        """
         unknown = {use.kind for use, _ in self._uses if use.name.startswith(ANY)}
         is_hidden = not self._script.source or any(re.search(_HIDES_ARGUMENTS, text) for text in self._code.values())
         seen = {place.source for _, place in self._uses}
@@ -109,6 +115,7 @@ class ScriptNeeds:
                 is_hidden = False
 
     def found(self) -> Iterator[Need]:
+        """Yield the files that the script surely reads and the job lacks, and record the folders it expects."""
         for at, (use, place) in enumerate(self._uses):
             self._expect_folder(use, place)
             if (
@@ -129,8 +136,11 @@ class ScriptNeeds:
         return self.folders | (set() if request.needed == "skip" else self.listed_folders)
 
     def _lists(self, use: PathUse, place: Target) -> bool:
-        """Whether the matches of a pattern count. If the user has chosen among those that the script may pass over,
-        the run will tell."""
+        """Return whether the matches of a pattern count as needed.
+
+        A guessed pattern does not count if the user has already chosen some of its matches. The run then shows whether
+        more are needed.
+        """
         if not use.is_sure or (place.is_guess and use.kind not in ("read", "list")):
             return False
         if self.request.needed == "skip" and not place.is_outside:
@@ -160,8 +170,10 @@ class ScriptNeeds:
         return sorted(files)
 
     def _with_named(self, files: list[FoundFile], *, is_stated: bool) -> list[FoundFile]:
-        """Adds those that the user has named already, if under another path or only with their folder. Returns the
-        others."""
+        """Add the files that the user has already named to the request, and return the others.
+
+        They may have been named under another path, or only by their folder.
+        """
         rest = []
         given = {os.path.abspath(file.source) for file in self._given} if files else set()
         for file in files:
@@ -178,13 +190,16 @@ class ScriptNeeds:
         return rest
 
     def _is_spare(self, named: Named, source: str) -> bool:
-        """Whether this option has put an outside file under its last name, where the script does not look for it."""
+        """Return whether this option has put an outside file under its last name, which the script does not use."""
         if named != self._named[source] or not os.path.lexists(named) or Path(source).is_relative_to(Path.cwd()):
             return False
         return not any(place.path == placed(named)[0] or place.is_vague for _, place in self._uses)
 
     def _expect_folder(self, use: PathUse, place: Target) -> None:
-        """Unless the script makes it, and may fail if it is there."""
+        """Record the existing folder that this use needs in the job.
+
+        A folder that the script creates is left out, because creating it may fail if it exists.
+        """
         is_inside = use.kind in ("write", "change") and not place.pattern
         path, source = (posixpath.dirname(place.path), place.source.parent) if is_inside else place[:2]
         if use.kind == "mkdir" or path_fault(path) or path in self._has or kind_of(source) != "dir":
@@ -201,13 +216,16 @@ class ScriptNeeds:
             raise BadScript(what, field=self._name, fix="run the command in a directory above both")
 
     def outside_writes(self) -> Iterator[str]:
-        """Patterns for the paths of the files that the script's own text writes outside the working folder."""
+        """Yield patterns for the paths of the files that the script's own text writes outside the working folder."""
         for use, place in self._uses:
             if use.kind in ("write", "change") and place.is_outside and not place.is_vague:
                 yield posixpath.join(glob.escape(place.path), place.pattern).rstrip("/")
 
     def require_uploads(self) -> None:
-        """Without a folder to compare with, each name that the script is sure to read must be among the files."""
+        """Raise UnsentFiles if the script surely reads a name that is not among the uploaded files.
+
+        An upload has no folder to compare with. A missing optional file only gets a note.
+        """
         missing: dict[str, bool] = {}
         for at, (use, place) in enumerate(self._uses):
             if (
@@ -257,12 +275,15 @@ def _folders_of(path: str) -> Iterator[str]:
 
 
 def searched_calls(inputs: Sequence[bytes]) -> list[bytes]:
-    """As much of a function's packed calls as is searched for names of files."""
+    """Return the packed calls of a function that are searched for file names: the first ones, with large ones empty."""
     return [packed if len(packed) < VALUE_BYTES_MAX else b"" for packed in inputs[:ITEMS_MAX]]
 
 
 def _calls(request: RunRequest, own: Mapping[str, bytes]) -> list[Any]:
-    """The globals of a function, then the arguments and the keywords of its first calls. Large values name no file."""
+    """Return the globals of a function, then the arguments and the keywords of its first calls.
+
+    Large values are skipped, because they name no file.
+    """
 
     def value(packed: bytes, unknown: Any) -> Any:
         with suppress(ValueError, TypeError, LookupError, ImportError):

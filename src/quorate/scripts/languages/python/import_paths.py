@@ -12,9 +12,12 @@ _PROJECT_MARKS = ("pyproject.toml", "setup.py", "setup.cfg", "requirements.txt",
 
 
 class ImportFolders(NamedTuple):
-    """Where the imports of a script start. `folder` lies at `inside` in the job. Python looks into the `first` folders
-    before its own modules, and into the `last` ones after them. It finds the `spare` ones only if the project is
-    installed. Only files `within` these folders travel."""
+    """The folders in which a script's imports are looked for.
+
+    `folder` lies at `inside` in the job. Python searches the `first` folders before its own modules, and the `last`
+    ones after them. It finds the `spare` ones only if the project is installed. Only files in the `within` folders are
+    sent.
+    """
 
     folder: Path
     inside: str
@@ -24,16 +27,20 @@ class ImportFolders(NamedTuple):
     within: tuple[Path, ...] = ()
 
     def in_job(self, local: Path) -> str:
-        """The path of a file or folder in the job. Code from above the working folder travels in that folder."""
+        """Return the path of a file or folder in the job. Code from above the working folder is placed inside it."""
         path = os.path.normpath(os.path.join(self.inside, os.path.relpath(local, self.folder)))
         return "/".join(name for name in path.split("/") if name not in (".", ".."))
 
     def holds(self, local: Path) -> bool:
+        """Return whether the path lies in a folder from which modules may be sent."""
         return any(map(local.is_relative_to, self.within or (self.folder,)))
 
 
 def layout_of(folder: Path, inside: str, package: Path | None = None) -> ImportFolders:
-    """For imports that start from `folder`. With a `package` in it, the rest of that folder is not the script's."""
+    """Return the import folders of a script whose imports start from `folder`.
+
+    If a `package` in it is given, the rest of that folder does not count as the script's.
+    """
     here = Path.cwd()
     start = package or folder
     project = _project_of(start)
@@ -48,19 +55,25 @@ def layout_of(folder: Path, inside: str, package: Path | None = None) -> ImportF
 
 
 def _project_of(folder: Path) -> Path:
-    """A home folder is no project, even if it is a repository."""
+    """Return the nearest project root at or above `folder`, or else `folder`.
+
+    A home folder is no project, even if it is a repository.
+    """
     home = Path(os.path.expanduser("~"))
     above = (one for one in (folder, *folder.parents) if not home.is_relative_to(one))
     return next((one for one in above if any(os.path.lexists(one / mark) for mark in _PROJECT_MARKS)), folder)
 
 
 def package_root(file: Path) -> Path:
-    """The folder in which the outermost package of a file lies."""
+    """Return the folder in which the outermost package of a file lies."""
     return next((folder for folder in file.parents if not os.path.isfile(folder / "__init__.py")), file.parent)
 
 
 def modules_below(folder: Path, pattern: str, *, only_packages: bool = True) -> Iterator[Path]:
-    """The files with such a name. No link is followed, and no hidden folder or virtual environment is entered."""
+    """Yield the files below `folder` whose names match the pattern.
+
+    No link is followed, and no hidden folder or virtual environment is entered.
+    """
     mark, wanted = ("__init__.py", True) if only_packages else ("pyvenv.cfg", False)
     for inner, folders, names in os.walk(folder):
         folders[:] = sorted(

@@ -40,7 +40,7 @@ _EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")
 
 
 class Rank(IntEnum):
-    """Of a folder, as in `ImportFolders`."""
+    """The priority of an import folder, as `ImportFolders` describes it."""
 
     SPARE = 0
     LAST = 1
@@ -48,8 +48,11 @@ class Rank(IntEnum):
 
 
 class WantedModule(NamedTuple):
-    """`name` may be a pattern. An import that `is_guessed` need not exist. A `relative` one has the file
-    that it names."""
+    """An import to resolve.
+
+    `name` may be a pattern. If `is_guessed` is set, the module need not exist. `relative` is the file that a relative
+    import names.
+    """
 
     name: str
     place: str
@@ -66,9 +69,12 @@ class OwnModule(NamedTuple):
 
 
 class OwnModules:
-    """`found` has each by its path in the job. `foreign` has the imports that none of them serves. They lie in the
-    `used` folders. Their syntax `needs` a version of Python. A top-level module that `is_released` lies in the
-    user's site-packages, which Python searches before all but the first folders."""
+    """Collects the user's own modules that a script imports.
+
+    `found` has each by its path in the job, and `used` the folders in which they lie. `foreign` has the imports that
+    none of them serves. `needs` is the version of Python that their syntax requires. `is_released` tells whether a
+    top-level module lies in the user's site-packages, which Python searches before all but the first folders.
+    """
 
     def __init__(
         self, layout: ImportFolders, is_released: Callable[[str], bool], *, has_doctests: bool = False
@@ -94,7 +100,7 @@ class OwnModules:
 
     @property
     def shadowing(self) -> list[str]:
-        """The own modules that have the name of one of Python or of a runtime."""
+        """The user's modules that have the same name as a module of the standard library or of a runtime."""
         return sorted(filter(is_provided, self.tops))
 
     def start_at(self, file: PythonFile, local: Path, source: bytes, package: str) -> None:
@@ -103,12 +109,12 @@ class OwnModules:
         self._follow()
 
     def add_module(self, name: str) -> None:
-        """A module that is imported if it exists."""
+        """Add the module `name` and its imports, if it exists."""
         self._want([name])
         self._follow()
 
     def add_file(self, local: Path, reach: Reach) -> None:
-        """A file that is run by its path."""
+        """Add a file that is run by its path, and its imports."""
         if local.suffix == ".py" and os.path.isfile(local) and self._layout.holds(local):
             root = package_root(local)
             self._add_root(root, is_first=True)
@@ -130,7 +136,10 @@ class OwnModules:
                     self._look(one, root, rank)
 
     def _may_be_installed(self, one: WantedModule, top: str) -> bool:
-        """A script that can do without a module must not get one that `python` would not find."""
+        """Return whether to look for the module in the folders that count only if the project is installed.
+
+        A script that can do without a module must not get one that `python` would not find.
+        """
         others = (root for root, rank in self._roots.items() if rank is not Rank.SPARE)
         is_needed = one.reach is not Reach.HARMLESS or top in self.tops
         return is_needed and not any(any(_files_of(root, [top])) for root in others if ANY not in top)
@@ -265,7 +274,10 @@ class OwnModules:
 
 
 def _files_of(folder: Path, names: list[str]) -> Iterator[Path]:
-    """The files below `folder` that an import runs. A name may be a pattern, and `**` is all that lies below."""
+    """Yield the files below `folder` that an import runs.
+
+    A name may be a pattern, and `**` matches all that lies below.
+    """
     if not names or not re.fullmatch(r"[\w* -]+", names[0]):
         return
     if names[0] == "**":
@@ -282,7 +294,7 @@ def _files_of(folder: Path, names: list[str]) -> Iterator[Path]:
 
 
 def _relative_file(importer: Path, statement: ast.stmt, name: str) -> Path | None:
-    """The file that a relative import of `name` asks for."""
+    """Return the file that a relative import of `name` asks for."""
     if not isinstance(statement, ast.ImportFrom) or not statement.level:
         return None
     path = (statement.module or name.rpartition(".")[2]).replace(".", "/")
@@ -298,7 +310,7 @@ def _matching(folder: Path, pattern: str) -> list[str]:
 
 
 def _exported(root: Path, package: str) -> list[str]:
-    """The modules that `from package import *` may import: those in its `__all__`."""
+    """Return the modules that `from package import *` may import: those in its `__all__`."""
     start = root.joinpath(*package.split("."), "__init__.py")
     text = python_source(start).decode(errors="replace") if os.path.isfile(start) else ""
     stated = re.findall(r"__all__[^=\n]*=\s*[\[(]((?:\s*(?:#.*\n|[\"']\w+[\"']\s*,?))*)\s*[\])]", text)
@@ -311,10 +323,11 @@ def _absolute(name: str, package: str) -> str:
 
 
 def _texts(file: PythonFile) -> list[str]:
-    """The constants that could be names of modules."""
+    """Return the constants that could be names of modules."""
     values = (node.value for node in file.reach if isinstance(node, ast.Constant) and isinstance(node.value, str))
     return [value.partition(":")[0] for value in values if re.fullmatch(r"[\w.:]{1,200}", value)]
 
 
 def is_provided(module: str) -> bool:
+    """Return whether the standard library or a published runtime has this top-level module."""
     return module in sys.stdlib_module_names or any(module in each.modules for each in published())

@@ -39,8 +39,11 @@ _UNKNOWN_VALUE = "get_ipython()"
 
 
 class CellTranslator:
-    """`installs` has the requirements that the cells install, `shell_lines` what they pass to a shell, and
-    `written_modules` the modules that they write themselves. `obstacles` are those for WebAssembly."""
+    """Translates notebook cells into plain Python, and collects what they need.
+
+    `installs` has the requirements that the cells install, `shell_lines` what they pass to a shell, and
+    `written_modules` the modules that they write themselves. `obstacles` has what cannot run in WebAssembly.
+    """
 
     def __init__(self) -> None:
         self.installs: list[str] = []
@@ -140,7 +143,10 @@ def _file_checks(text: str) -> str:
 
 
 def _pip_packages(text: str, place: str) -> list[str]:
-    """The project's requirements.txt counts anyway."""
+    """Return the requirements in the arguments of `pip install`, or raise BadScript.
+
+    `-r requirements.txt` is skipped, because the project's file is read anyway.
+    """
     words = [word for word in _words(re.sub(r"-r\s+requirements\.txt", "", text)) if not _PIP_FLAGS.fullmatch(word)]
     for word in words:
         if not re.fullmatch(r"\w[\w.-]*(\[[\w, -]*\])?\s*([<>=!~][<>=!~\w.*, ]+)?", word):
@@ -155,7 +161,10 @@ def _pip_packages(text: str, place: str) -> list[str]:
 
 
 def _conda_packages(text: str, place: str) -> list[str]:
-    """Only of well-known libraries is it certain which package of pip is the same."""
+    """Translate the arguments of `conda install` into pip requirements, or raise BadScript.
+
+    Only well-known libraries are accepted, because only for them is the matching pip package certain.
+    """
     requirements = []
     for word in _words(_CONDA_FLAGS.sub("", text)):
         found = re.fullmatch(r"(?:conda-forge::)?(\w[\w.-]*)(?:=([\d.]*\d)\.?\*?|([<>=!]=?\d[<>=!\d.*,]*))?", word)

@@ -28,10 +28,13 @@ _RUNNER_PACKAGES = {
 
 
 class Notebook:
-    """`text` is the notebook without outputs, and `source` the file that is sent. `cells` has the Python of each cell,
-    and `syntax` that of all, whose lines are counted through. `python_version` is that of the kernel that saved it,
-    such as "3.6", or empty. A native job needs the `runner_packages` to run it, and passes `shell_text` to a shell.
-    Raises BadScript."""
+    """A parsed Python notebook.
+
+    `text` is the notebook without outputs, and `source` the file that is sent. `cells` has the Python of each cell, and
+    `syntax` that of all, with continuous line numbers. `python_version` is that of the kernel that saved it, such as
+    "3.6", or empty. A native job needs the `runner_packages` to run it, and passes `shell_text` to a shell. Raises
+    BadScript.
+    """
 
     def __init__(self, path: str, content: bytes) -> None:
         notebook, is_repaired = _read(path, content)
@@ -69,12 +72,12 @@ class Notebook:
         return (block + code if installs and "# /// script" not in code else code).encode(errors="replace")
 
     def provides(self, module: str) -> bool:
-        """Whether the job has this module in every runtime, without a package for the import."""
+        """Return whether the job has this module in every runtime, without a package for the import."""
         is_written = any(f"{module}.".startswith(f"{name}.") for name in self._translator.written_modules)
         return is_written or bool(_PROVIDED.fullmatch(module))
 
     def place(self, path: str, place: str) -> str:
-        """Names the cell, if `place` is a line of `syntax`."""
+        """Convert a `place` that names a line of `syntax` into a cell and a line in it. Return any other unchanged."""
         if not (found := re.fullmatch(rf"{re.escape(path)}, line (\d+)", place)):
             return place
         cell = bisect_left(self._lines_before, int(found[1]))
@@ -88,7 +91,10 @@ def repair_notebook(path: str, content: bytes) -> bytes:
 
 
 def _read(path: str, content: bytes) -> tuple[Any, bool]:
-    """Also returns whether the format or the ids of the cells had to be changed, which the job cannot do."""
+    """Return the validated notebook in format 4 without outputs, and whether it was repaired.
+
+    A repair changes the format or the ids of the cells, which the job cannot do.
+    """
     fix = "open it in Jupyter and save it again; a script ends with .py"
     try:
         given = json.loads(decode_text(content, "it", path, BadScript))
@@ -122,7 +128,10 @@ def _require_python(path: str, metadata: Any) -> None:
 
 
 def _repair_ids(notebook: Any, *, is_converted: bool) -> bool:
-    """Editors differ on ids, and nbformat makes up random ones. Returns whether the notebook is now another."""
+    """Give cells with missing or duplicate ids fixed ones, and return whether the notebook has changed.
+
+    Editors differ on ids, and nbformat makes up random ones.
+    """
     before = notebook["nbformat_minor"], [cell.get("id") for cell in notebook["cells"]]
     ids = [None if is_converted else name for name in before[1]]
     if any(ids):
@@ -148,7 +157,10 @@ def _is_run(cell: Any) -> bool:
 
 
 def _python_version(path: str, metadata: Any) -> str:
-    """Raises BadScript for Python 2: the same cells may run on Python 3, and compute something else."""
+    """Return the minor version of Python that saved the notebook, or "".
+
+    Raises BadScript for Python 2: the same cells may run on Python 3, and compute something else.
+    """
     found = re.match(r"\d\.\d{1,2}\b", str(metadata.get("language_info", {}).get("version", "")))
     version = found[0] if found else ""
     if version.startswith("2.") or (not version and metadata.get("kernelspec", {}).get("name") == "python2"):

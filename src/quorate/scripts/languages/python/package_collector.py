@@ -37,7 +37,7 @@ _Take = Callable[[PublishedRuntime], dict[str, Package]]
 
 
 class PackageGathering:
-    """`runtimes` are those that are right with the packages so far, the smallest first."""
+    """Collects the packages of one job. `runtimes` has those that fit the packages so far, the smallest first."""
 
     def __init__(self, script: Importer, project: Project | None, runtimes: list[PublishedRuntime]) -> None:
         self._script = script
@@ -62,7 +62,7 @@ class PackageGathering:
         return {path: content for package in self._packages.values() for path, content in package.read().items()}
 
     def report(self, note: Callable[[str], None]) -> None:
-        """Says what is taken from this machine, and where the runtime's version of a package is not as asked."""
+        """Report what is taken from this machine, and where the runtime's version of a package is not as asked."""
         if taken := [package for package in self._packages.values() if package.origin]:
             note(ImportantNote(taken_line(taken)))
         has = self.runtimes[0].packages
@@ -71,7 +71,10 @@ class PackageGathering:
             note(f"{each} asks for {need.name}{need.specifier}, and gets the runtime's {has[name_of(need)]}")
 
     def add_block(self, compiled: set[str]) -> None:
-        """`compiled` has packages that the script surely imports, and that only a runtime can have."""
+        """Add the dependencies of the script's `# /// script` block, and keep only the runtimes that it allows.
+
+        `compiled` has packages that the script surely imports, and that only a runtime can have.
+        """
         needs, pythons = declared(self._script.path, self._script.source)
         folder = self._script.folder
         needs = [need for need in needs if not (folder and os.path.isfile(folder / need.name / "__init__.py"))]
@@ -97,7 +100,10 @@ class PackageGathering:
             raise
 
     def add_fetched(self, wanting: Package, reach: Reach = Reach.SURELY) -> None:
-        """Raises MissingPackage or TooLarge."""
+        """Resolve the requirements of `wanting` with the index, and add the packages.
+
+        Raises MissingPackage or TooLarge.
+        """
         try:
             self._add(partial(self._resolved, wanting), wanting)
         except MissingPackage:
@@ -107,7 +113,10 @@ class PackageGathering:
             self._add(partial(self._resolved, wanting), wanting)
 
     def add_if_installed(self, wanting: Package) -> bool:
-        """Whether one Python of the user has all that is wanted, pure and in the right versions."""
+        """Add the wanted packages from one of the user's environments, and return whether that was possible.
+
+        One environment must have them all, in pure Python and in the right versions.
+        """
         before = self._packages
         for environment in self._environments:
             if not self._fault_of(partial(self._add_installed, wanting, environment)):
@@ -125,7 +134,7 @@ class PackageGathering:
         self._add(lambda runtime: with_needs(wanting, environment, runtime, self._packages), wanting)
 
     def add_imports(self, lacking: Sequence[ImportedModule]) -> dict[str, ScriptFault]:
-        """Returns, by module, why a package that was found cannot travel."""
+        """Add a package for each lacking import, and return by module why a package that was found cannot be sent."""
         refused = {}
         for one in sorted(lacking, key=lambda one: (-one.reach, one.name)):
             before = self._packages
@@ -143,8 +152,11 @@ class PackageGathering:
         return refused
 
     def add_required(self, names: Sequence[str]) -> None:
-        """Stops at the first that cannot travel, because the checks of the pins then refuse the job anyway. The
-        runtime's own packages come first, since they need no index."""
+        """Add the packages that the project requires.
+
+        This stops at the first that cannot be sent, because the checks of the pins then refuse the job anyway. The
+        runtime's own packages come first, since they need no index.
+        """
         for name in sorted(names, key=lambda name: name not in self.runtimes[-1].packages):
             wanting = self._wanting([name])
             if name in self._packages or (name not in self.runtimes[-1].packages and self.add_if_installed(wanting)):
@@ -153,7 +165,11 @@ class PackageGathering:
                 return
 
     def _add_from_machine(self, one: ImportedModule) -> bool:
-        """An import that may fail counts only in the likeliest Python: there the user sees what the script does."""
+        """Add the installed package that provides the module, and return whether there is one.
+
+        An import that may fail is looked up only in the likeliest environment, where the user sees what the script
+        does.
+        """
         for environment in self._environments[: None if one.reach else 1]:
             place = environment.place_of(one.name)
             owners = owners_of(place, environment) if place else []
@@ -167,7 +183,10 @@ class PackageGathering:
         return False
 
     def _add_owners(self, owners: list[str], environment: Environment, reach: Reach) -> None:
-        """One that can travel is enough. If the project lists it, another version may take its place."""
+        """Add the installed packages that provide a module, and raise only if none of them can be sent.
+
+        If the project lists the first one, another version may take its place.
+        """
         is_listed = reach and self._project and owners[0] in self._project.lines
         fetch = partial(self.add_fetched, self._wanting(owners[:1]), Reach.PERHAPS)
         if is_listed and self._is_outdated(owners[0], environment) and not self._fault_of(fetch):
@@ -177,14 +196,14 @@ class PackageGathering:
             raise faults[0]
 
     def _is_outdated(self, name: str, environment: Environment) -> bool:
-        """Whether the project asks for another version than is installed."""
+        """Return whether the project asks for another version than is installed."""
         bounds = self._project.bounds(name) if self._project and name in self._project.lines else []
         bounds = [bound for bound in bounds if applies(bound, self.runtimes[0])]
         package = installed(name, environment) if bounds else None
         return package is not None and not all(allows(bound, package.version) for bound in bounds)
 
     def _add_from_project(self, one: ImportedModule, before: dict[str, Package]) -> None:
-        """Tries the project's packages, that with the most similar name first, until one brings the module."""
+        """Try the project's packages, the most similar name first, until one provides the module."""
         project = self._project
         module = normalised(one.name)
         if project is None or self._is_own(one.name, project) or any(one.name in each.modules for each in published()):
@@ -214,13 +233,16 @@ class PackageGathering:
             raise MissingPackage(what, fix=f"correct {path}")
 
     def _is_own(self, module: str, project: Project) -> bool:
-        """Whether the user has code of that name. A package of the same name would be a stranger's."""
+        """Return whether the user has code of that name. A package of the same name would be a stranger's."""
         folders = (self._script.folder or project.folder, Path(), project.folder, project.folder / "src")
         has_code = (os.path.isfile(each / f"{module}.py") or any((each / module).glob("*.py")) for each in folders)
         return normalised(module) == project.name or any(has_code)
 
     def _wanting(self, names: Iterable[str]) -> Package:
-        """The project with only these of its packages. The script imports them, whatever a marker says."""
+        """Return a Package that requires only these names, within the project's bounds.
+
+        A name is required whatever its marker says, because the script imports it.
+        """
         project = self._project
         needs = []
         place = self._script.path
@@ -241,7 +263,7 @@ class PackageGathering:
         return None
 
     def _add(self, take: _Take, wanting: Package) -> None:
-        """Adds what the smallest possible runtime needs. The refusal is that of the largest."""
+        """Add the packages for the smallest runtime that can have them. If none can, raise the largest one's error."""
         for place, runtime in enumerate(self.runtimes):
             try:
                 found = take(runtime)

@@ -1,4 +1,4 @@
-"""Where the names that a script uses lead: in the job, and on this machine."""
+"""Resolves the file names that a script uses to paths in the job and on this machine."""
 
 from __future__ import annotations
 
@@ -22,8 +22,11 @@ _OF_THE_MACHINE = r"/(dev|proc|sys|run)(/|$)|/\.docker"
 
 
 class Target(NamedTuple):
-    """`path` is in the job and `source` on this machine. Below them lies `pattern`, if the script lists files or
-    computes their names. In the second case it `is_guess`: the script may need only some of the matches."""
+    """The file or folder to which a name in a script resolves.
+
+    `path` is in the job and `source` on this machine. Below them lies `pattern`, if the script lists files or computes
+    their names. In the second case `is_guess` is set: the script may need only some of the matches.
+    """
 
     path: str
     source: Path
@@ -42,14 +45,17 @@ class Target(NamedTuple):
 
 
 class Locator(NamedTuple):
-    """The script's folder in the job, and on this machine."""
+    """Resolves a script's file names. Its folder is `inside` in the job, and `folder` on this machine."""
 
     inside: str
     folder: Path
     job: JobFolders
 
     def of(self, use: PathUse, base: str | None) -> Target | None:
-        """`base` is the name of the folder that the script has changed to; None if that is unknown."""
+        """Return the target of a use, or None if its name cannot be resolved to an ordinary path.
+
+        `base` is the name of the folder that the script has changed to; None if that is unknown.
+        """
         name = use.name
         is_guess = ANY in use.name + use.pattern
         if not name.startswith(("/", "~", SCRIPT_FOLDER, WORKING_FOLDER)) or name.startswith(WORKING_FOLDER):
@@ -78,7 +84,7 @@ class Locator(NamedTuple):
 
 
 def base_after(use: PathUse, base: str | None) -> str | None:
-    """The current folder of the script after this use."""
+    """Return the current folder of the script after this use."""
     if use.kind != "chdir":
         return base
     if base is None or ANY in use.name or not use.is_sure:
@@ -88,7 +94,7 @@ def base_after(use: PathUse, base: str | None) -> str | None:
 
 
 def covers(place: Target, path: str) -> bool:
-    """Whether the path in the job is that place, lies in it, or may match its pattern."""
+    """Return whether the path in the job is that place, lies in it, or may match its pattern."""
     if not place.pattern:
         return f"{path}/".startswith(f"{place.path}/")
     top = f"{place.path}/" if place.path else ""
@@ -96,7 +102,7 @@ def covers(place: Target, path: str) -> bool:
 
 
 def kind_of(source: Path) -> str:
-    """`file`, `dir`, or empty for anything else."""
+    """Return "file" or "dir" for what is at this path, or "" for anything else."""
     with suppress(OSError, ValueError):
         mode = os.stat(source).st_mode
         return "file" if stat.S_ISREG(mode) else "dir" if stat.S_ISDIR(mode) else ""
@@ -104,8 +110,10 @@ def kind_of(source: Path) -> str:
 
 
 def matches(place: Target, *, sees_hidden: bool) -> Iterator[str]:
-    """What the pattern matches, from the place's folder on. Wildcards enter no folder of tools or keys, and `**` no
-    link. A guess is not worth the walk through a large folder."""
+    """Yield the paths that match the target's pattern, relative to its folder.
+
+    Wildcards enter no folder of tools or keys, and `**` follows no link. For a guess, very large folders are skipped.
+    """
     return _below(place, "", [each for each in place.pattern.split("/") if each], sees_hidden)
 
 

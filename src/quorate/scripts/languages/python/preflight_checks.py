@@ -43,8 +43,11 @@ class ImportedModule(NamedTuple):
 def problems_in(
     file: PythonFile, reach: Reach, sent: Iterable[str], lacks_starter: bool = False
 ) -> Iterator[ScriptFault]:
-    """`reach` says how surely the file is imported. `sent` has the paths of the job's files. A script that
-    `lacks_starter` runs without the starter."""
+    """Yield what the file cannot do, or does differently, in a WebAssembly runtime.
+
+    `reach` says how surely the file is imported. `sent` has the paths of the job's files. `lacks_starter` is set for a
+    script that runs without the starter.
+    """
     obstacles = (
         (*unsupported_calls.OBSTACLES, *unsupported_calls.WITHOUT_STARTER)
         if lacks_starter
@@ -96,14 +99,20 @@ def _for_shares(file: PythonFile) -> Iterator[ScriptFault]:
 
 
 def _names_root_class(file: PythonFile) -> bool:
-    """As a value. A base of a class, or what an `except` catches, does not count."""
+    """Return whether a call uses `object`, `BaseException` or `Exception` as a value.
+
+    A base of a class, or what an `except` catches, does not count.
+    """
     calls = (node for node in file.reach if isinstance(node, ast.Call))
     values = (value for call in calls for value in (*call.args, getattr(call.func, "value", None)))
     return any(getattr(value, "id", "") in ("object", "BaseException", "Exception") for value in values)
 
 
 def _has_c_long(file: PythonFile, name: str, call: ast.Call) -> bool:
-    """A format that the call does not state may be any text of the file."""
+    """Return whether the call uses a C type whose size depends on the platform, such as `long`.
+
+    If its format is in a variable, every string of the file is checked.
+    """
     if not (_TAKES_FORMAT.fullmatch(name) and call.args):
         return bool(_C_LONG.fullmatch(name))
     nodes = ast.walk(file.tree if isinstance(call.args[0], ast.Name | ast.Attribute) else call.args[0])
@@ -115,6 +124,6 @@ def _has_c_long(file: PythonFile, name: str, call: ast.Call) -> bool:
 
 
 def _end_of(node: ast.expr) -> str:
-    """How a text ends, if the script states it."""
+    """Return a string literal or the constant end of an f-string, or "" for any other node."""
     last = node.values[-1] if isinstance(node, ast.JoinedStr) and node.values else node
     return last.value if isinstance(last, ast.Constant) and isinstance(last.value, str) else ""

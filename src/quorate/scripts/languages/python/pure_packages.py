@@ -24,8 +24,11 @@ if TYPE_CHECKING:
 
 
 class ChosenPackages(NamedTuple):
-    """`files` belong into the job's packages. The best of `runtimes` is the last. `refused` says for a module why its
-    package cannot travel."""
+    """The packages that were chosen for a script, and the runtimes that fit them.
+
+    `files` belong in the job's package folder. The best of `runtimes` is the last. `refused` says for a module why its
+    package cannot be sent.
+    """
 
     files: dict[str, bytes]
     runtimes: list[PublishedRuntime]
@@ -40,8 +43,11 @@ def packages_for(
     required: Sequence[str],
     note: Callable[[str], None],
 ) -> ChosenPackages:
-    """`imported` has the imports that are not the user's own. `runtimes` has the smallest first. The packages that are
-    `required` travel as far as they can. Raises a UserError if the block cannot be honoured."""
+    """Choose the packages to send with a script, and the runtimes that fit them.
+
+    `imported` has the imports that are not the user's own. `runtimes` has the smallest first. The `required` packages
+    are sent as far as possible. Raises a UserError if the script's block cannot be honoured.
+    """
     strongest = {one.name: one for one in sorted(imported, key=lambda one: -one.reach)[::-1]}
     foreign = [one for name, one in strongest.items() if _is_foreign(name)]
     project = nearest_project(script.folder) if script.folder and not script.has_block else None
@@ -66,13 +72,16 @@ def packages_for(
 
 
 def editable_places(script: Importer, modules: Iterable[str]) -> list[Path]:
-    """Where the user's own code lies for those of `modules` that no runtime has."""
+    """Return where the user's own code lies for those of `modules` that no runtime has."""
     unknown = {name for name in modules if _is_foreign(name) and _is_in_none(name, published())}
     return list(own_places(sorted(unknown), script.environments())) if unknown else []
 
 
 def own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
-    """An installed project often asks `importlib.metadata` for its own version."""
+    """Return the METADATA files of the user's own installed packages, by their paths.
+
+    An installed project often asks `importlib.metadata` for its own version.
+    """
     names = {*map(normalised, script.own), *([project.name] if project and project.name else [])}
     files = {}
     for environment in script.environments()[::-1] if names else ():
@@ -85,7 +94,10 @@ def own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
 
 
 def may_be_found(one: ImportedModule, script: Importer) -> bool:
-    """Nothing is fetched for an import that may fail."""
+    """Return whether it is worth searching for a package for this import.
+
+    Nothing is fetched for an import that may fail, so that one counts only if it is installed.
+    """
     return bool(script.folder and (one.reach or any(each.place_of(one.name) for each in script.environments()[:1])))
 
 
@@ -94,7 +106,7 @@ def _is_foreign(module: str) -> bool:
 
 
 def package_of(module: str) -> str:
-    """Of a module that a runtime has."""
+    """Return the name of the package that provides a module of a runtime."""
     return PACKAGE_OF.get(module, normalised(module))
 
 

@@ -1,5 +1,4 @@
-"""Packs a script for a job: with the modules beside it that it imports, its packages, and the runtimes that can run
-it."""
+"""Packs a script for a job, with its local modules, its packages, and the runtimes that can run it."""
 
 from __future__ import annotations
 
@@ -53,9 +52,12 @@ MODULE = "-m"
 
 
 class Script(NamedTuple):
-    """`path` is its place in the job. It lies in `folder` on this machine, and in `package`. It `needs` modules that
-    its source does not name. A `function` has the `whole` source of its module. A script that `is_alone` gets no
-    package from its project or from this machine."""
+    """A Python program with its source and its location.
+
+    `path` is its place in the job. It lies in `folder` on this machine, and in `package`. `needs` has modules that its
+    source does not name. For a `function`, `whole` is the source of its module. If `is_alone` is set, it gets no
+    package from its project or from this machine.
+    """
 
     path: str
     source: bytes
@@ -98,8 +100,10 @@ class PackedScript(NamedTuple):
 
 
 class ReadScript(NamedTuple):
-    """A script with the user's modules, before any runtime is chosen. `foreign` has the imports that these do not
-    serve."""
+    """A script with the user's modules, before any runtime is chosen.
+
+    `foreign` has the imports that these do not serve.
+    """
 
     script: Script
     importer: Importer
@@ -124,7 +128,7 @@ class ReadScript(NamedTuple):
         return PythonRequest(*activated) if activated else None
 
     def guest_files(self) -> dict[str, bytes]:
-        """The package `quorate` as a job has it, if the script needs it."""
+        """Return the files of the package `quorate` as a job has it, if the script needs it."""
         if not (self.script.function or any(module.name == "quorate" for module in self.sources.imported)):
             return {}
         names = "*.py" if self.script.function else "__init__.py"
@@ -143,8 +147,11 @@ def script_at(named: Named) -> Script:
 
 
 def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Callable[[str], None]) -> PackedScript:
-    """`runtime` is a name, or empty for any. `sent` has the paths of the job's other files. Raises BadScript or
-    MissingPackage."""
+    """Read a script, and pack it for the WebAssembly runtimes.
+
+    `runtime` is a name, or empty for any. `sent` has the paths of the job's other files. Raises BadScript or
+    MissingPackage.
+    """
     return packed_for(read_script(script, sent, note), runtime, note)
 
 
@@ -160,7 +167,7 @@ def read_script(script: Script, sent: Sequence[str], note: Callable[[str], None]
 
 
 def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> PackedScript:
-    """For the runtimes in WebAssembly."""
+    """Choose the packages and the WebAssembly runtimes for a script that was read, and return the files to send."""
     script, importer, sources, foreign = read
     runtimes = _new_enough([runtime_named(runtime)] if runtime else list(published()), sources.own.needs, script.path)
     project = ProjectFiles(importer.folder, importer.versions, is_closed=importer.has_block and not script.notebook)
@@ -184,7 +191,10 @@ def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> P
 
 
 def _find_required(read: ReadScript, project: ProjectFiles, runtime: PublishedRuntime) -> list[str]:
-    """A script that imports no package cannot notice that one is missing."""
+    """Return the packages that the project requires, without the user's own.
+
+    The list is empty for a script that imports no package, because it cannot notice that one is missing.
+    """
     imports = [one for one in read.foreign if one.name not in _IN_EVERY_JOB]
     if not (any(one.reach for one in imports) or may_import([one.name for one in imports], project)):
         return []
@@ -211,7 +221,10 @@ def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> N
 
 
 class ScriptSources:
-    """The script and the user's modules that it imports. If it `is_newer` than this Python, its syntax may be too."""
+    """The script and the user's modules that it imports.
+
+    `is_newer` says that the script asks for a newer Python, whose syntax this one may fail to parse.
+    """
 
     def __init__(self, script: Script, sent: Sequence[str], is_newer: bool) -> None:
         self.own = own_modules(script)
@@ -234,7 +247,7 @@ class ScriptSources:
 
     @cached_property
     def problems(self) -> list[ScriptFault]:
-        """Those in WebAssembly."""
+        """The problems that the sources have in WebAssembly."""
         return self.problems_of(is_native=False)
 
     def problems_of(self, *, is_native: bool) -> list[ScriptFault]:
@@ -250,7 +263,7 @@ class ScriptSources:
 
 
 def own_modules(script: Script) -> OwnModules:
-    """The script itself is the first of them."""
+    """Return the user's modules that the script imports, with the script itself as the first."""
     importer = script.importer
     package = (script.module or script.package).partition(".")[0]
     own = OwnModules(
@@ -277,7 +290,7 @@ def own_modules(script: Script) -> OwnModules:
 
 
 def _sources_of(script: Script, importer: Importer, sent: Sequence[str], note: Callable[[str], None]) -> ScriptSources:
-    """An editable install is the user's own code, wherever it lies."""
+    """Collect the script's sources, including editable installs, which are the user's own code wherever they lie."""
     is_newer = importer.has_block and bool(_ASKS_FOR_NEWER.search(importer.source))
     sources = ScriptSources(script, sent, is_newer)
     layout = script.layout

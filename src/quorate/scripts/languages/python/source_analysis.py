@@ -12,7 +12,10 @@ _Branch = ast.If | ast.IfExp | ast.BoolOp | ast.Match | ast.ExceptHandler
 
 
 class PythonFile:
-    """One file. `is_main` says whether it runs as the script. `called` names a function that is called from outside."""
+    """One parsed Python file, with how surely a run reaches each node.
+
+    `is_main` says whether it runs as the script. `called` names a function that is called from outside.
+    """
 
     def __init__(self, path: str, tree: ast.Module, *, is_main: bool = True, called: str = "") -> None:
         self.path = path
@@ -28,7 +31,7 @@ class PythonFile:
         self._follow(called)
 
     def dotted(self, node: ast.AST) -> str:
-        """The full name behind an expression: `numpy.arange` for `np.arange`, and `.sum` for `(a + b).sum`."""
+        """Return the full name behind an expression: `numpy.arange` for `np.arange`, and `.sum` for `(a + b).sum`."""
         tail = ""
         while isinstance(node, ast.Attribute):
             tail = f".{node.attr}{tail}"
@@ -36,7 +39,7 @@ class PythonFile:
         return (self._aliases.get(node.id, node.id) if isinstance(node, ast.Name) else "") + tail
 
     def imports(self, package: str) -> Iterator[tuple[str, ast.stmt]]:
-        """Each name that may be an imported module, with its statement."""
+        """Yield each name that may be an imported module, with its statement."""
         for node in ast.walk(self.tree):
             if isinstance(node, ast.Import):
                 yield from ((alias.name, node) for alias in node.names)
@@ -45,7 +48,7 @@ class PythonFile:
                 yield from ((".".join(filter(None, (start, node.module, alias.name))), node) for alias in node.names)
 
     def _follow(self, called: str) -> None:
-        """Fills `reach`. The body of a function is surely reached if a call of it is."""
+        """Record in `reach` how surely each node runs. The body of a function is surely reached if a call of it is."""
         named = [node for node in ast.walk(self.tree) if isinstance(node, ast.FunctionDef)]
         bodies = {node.name: node.body for node in named if node in self.tree.body or node.name == called}
         due: list[tuple[ast.AST, Reach]] = [(node, Reach.SURELY) for node in (self.tree, *bodies.pop(called, ()))]

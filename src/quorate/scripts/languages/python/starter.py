@@ -18,9 +18,11 @@ _MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY, "sys": rb"maxsize\
 
 
 class Start(NamedTuple):
-    """How a script starts. `script` is its first argument, and imports are looked for in `folders`. `main` names a
-    module, whose `main` is called with the other words; without it, the script is run. `needs` has modules that no
-    source names."""
+    """How a script starts.
+
+    `script` is its first argument, and imports are looked for in `folders`. `main` names a module, whose `main` is
+    called with the other words; without it, the script is run. `needs` has modules that no source names.
+    """
 
     script: str
     folders: tuple[str, ...]
@@ -36,8 +38,11 @@ def starter_file(
     *,
     is_native: bool = False,
 ) -> RunFile:
-    """`place` has the settings of the working folder, and `parts` a plain value for the `begin` of each part, in their
-    order. `files` are those of the job."""
+    """Build the starter file of a job, with its settings.
+
+    `place` has the settings of the working folder, and `parts` a plain value for the `begin` of each part, in their
+    order. `files` are those of the job.
+    """
     core, sources, adapted = packed_sources(is_native)
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
     texts.append(" ".join(start.needs).encode())
@@ -64,8 +69,11 @@ def describe_current_starter() -> KnownStarter:
 
 
 def starter_settings(starter: bytes, bytes_max: int | None = None) -> Any:
-    """Return what `starter_file` has written into the last line of `starter`. Nothing is run. For other bytes, or if
-    the settings are longer than `bytes_max`, it raises what `ast.literal_eval` raises."""
+    """Return what `starter_file` has written into the last line of `starter`.
+
+    Nothing is run. For other bytes, or if the settings are longer than `bytes_max`, it raises what `ast.literal_eval`
+    raises.
+    """
     return ast.literal_eval(starter.rpartition(b"\n")[2].partition(b".start")[2][:bytes_max].decode())
 
 
@@ -83,6 +91,6 @@ def _is_mentioned(module: str, texts: list[bytes]) -> bool:
 
 
 def mention_of(module: str) -> bytes:
-    """A pattern for the sources that may use the module."""
+    """Return a regular expression that matches the sources that may use the module."""
     top = module.partition(".")[0]
     return _MENTIONS.get(top, top.encode())

@@ -1,5 +1,7 @@
-"""What a script cannot do in a runtime, and what works instead. Each obstacle is known by the calls in a script, and by
-the last lines of its log."""
+"""Lists what a script cannot do in a runtime, and what works instead.
+
+Each obstacle is recognised by the calls in a script, and by the last lines of its log.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +14,11 @@ from quorate.execute.runtimes.published import published
 
 
 class Obstacle(NamedTuple):
-    """`names` matches the full names of calls and of modules. `logged` matches an error, which is followed by the
-    place that raised it."""
+    """Something that a script cannot do in a runtime, and what works instead.
+
+    `names` matches the full names of calls and of modules. `logged` matches an error, which is followed by the place
+    that raised it.
+    """
 
     what: str
     instead: str
@@ -152,7 +157,7 @@ def obstacle_named(name: str, among: tuple[Obstacle, ...] = OBSTACLES) -> Obstac
 
 
 def where_to_get(module: str) -> str:
-    """The fix for a module that a runtime lacks."""
+    """Return the fix for a module that a runtime lacks."""
     for known in published():
         if module in known.modules:
             return f"--runtime {known.name} has it"
@@ -164,7 +169,7 @@ def where_to_get(module: str) -> str:
 
 
 def advice_for(log: bytes, *, is_native: bool = False) -> str:
-    """One line on the error that ended a script. Empty if its log shows no known cause."""
+    """Return one line of advice on the error that ended a script, or "" if its log shows no known cause."""
     _, traced, end = log[-16_000:].decode(errors="replace").rpartition("Traceback (most recent call last)")
     if not traced:
         return ""

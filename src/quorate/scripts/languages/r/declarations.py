@@ -29,8 +29,11 @@ _INSTALLERS = ("renv", "remotes", "devtools", "BiocManager")
 
 @dataclass
 class RDeclarations:
-    """`origins` has, for each package that is not from CRAN, where it is from and the file that says so. `snapshot` is
-    the day of CRAN that the project names. `own_package` is the name of the project, if that is a package."""
+    """What a project declares about R and its packages.
+
+    `origins` has, for each package that is not from CRAN, where it is from and the file that says so. `snapshot` is the
+    day of CRAN that the project names. `own_package` is the name of the project, if that is a package.
+    """
 
     requirements: list[Requirement] = field(default_factory=list)
     origins: dict[str, tuple[str, str]] = field(default_factory=dict)
@@ -55,7 +58,10 @@ class _RenvLock(msgspec.Struct, rename="pascal"):
 
 
 def read_r_declarations(paths: Sequence[Path]) -> RDeclarations:
-    """Raises a UserError if a file cannot be read or has another form."""
+    """Read the R declarations in these project files.
+
+    Raises a UserError if a file cannot be read or has another form.
+    """
     declared = RDeclarations()
     readers = {"DESCRIPTION": _read_description, "runtime.txt": _read_runtime}
     for path in paths:
@@ -66,8 +72,10 @@ def read_r_declarations(paths: Sequence[Path]) -> RDeclarations:
 
 
 def read_active_environment() -> RDeclarations:
-    """Return the versions of R and its packages in the activated conda environment. It may serve many projects, so
-    only the packages that the job uses are taken."""
+    """Return the versions of R and its packages in the activated conda environment.
+
+    It may serve many projects, so only the packages that the job uses are taken.
+    """
     prefix = os.environ.get("CONDA_PREFIX")
     records = sorted(Path(prefix, "conda-meta").glob("r-*-*-*.json")) if prefix else []
     versions = {name: version for name, version, _ in (record.stem.rsplit("-", 2) for record in records)}
@@ -81,7 +89,10 @@ def read_active_environment() -> RDeclarations:
 
 
 def _text_of(path: Path) -> str:
-    """R files are often in Latin-1. The names of packages are ASCII, so other bytes do not matter."""
+    """Read a project file as text, and replace invalid bytes.
+
+    R files are often in Latin-1. The names of packages are ASCII, so other bytes do not matter.
+    """
     return plain_bytes(read_bytes(path, path.name, FILE_BYTES_MAX)).decode(errors="replace")
 
 

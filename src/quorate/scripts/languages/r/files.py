@@ -44,7 +44,9 @@ def find_files(source: Path, text: str, kind: str | None) -> NamedFiles:
 
 def _composed_patterns(line: str, quoted: list[str]) -> list[str]:
     """Return patterns for the names that R builds, as in `paste0("in/", month, ".csv")` or with `sprintf` and `glue`.
-    Otherwise a loop over such files would need one run for each of them."""
+
+    Otherwise a loop over such files would need one run for each of them.
+    """
     patterns = [_PLACEHOLDER.sub("*", text) for text in quoted]
     for arguments in _PASTED.findall(line):
         literals = (QUOTED.fullmatch(argument.strip()) for argument in arguments.split(","))

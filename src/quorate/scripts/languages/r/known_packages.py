@@ -1,4 +1,4 @@
-"""What is known about R and its well-known packages."""
+"""Lists facts about R and its well-known packages."""
 
 from __future__ import annotations
 
@@ -59,8 +59,10 @@ LATEX_FORMAT = re.compile(r"(\w+::)?(pdf_document2?|pdf_book|beamer_presentation
 
 
 def packages_on_demand(words: set[str]) -> list[str]:
-    """Return the packages that R or another package loads only when it is used in a certain way. `words` has the names,
-    the strings and the file suffixes of the code."""
+    """Return the packages that R or another package loads only when it is used in a certain way.
+
+    `words` has the names, the strings and the file suffixes of the code.
+    """
     found = (package for package, triggers in _WORDS_THAT_NEED.items() if not words.isdisjoint(triggers.split()))
     return [package for package in found if package not in _ONLY_WITH or _ONLY_WITH[package] in words]
 

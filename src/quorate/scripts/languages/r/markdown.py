@@ -16,7 +16,10 @@ _OUTPUT = re.compile(r"""^output *:(?:\s|#[^\n]*+)*+[-\[{ "']*(?P<format>[\w.]+(
 
 
 class Chunk(NamedTuple):
-    """`engine` is the chunk's language in lower case. A chunk is sure if it runs and an error in it stops the job."""
+    """A code chunk of a document.
+
+    `engine` is its language in lower case. `is_sure` is true if it runs and an error in it stops the job.
+    """
 
     engine: str
     line: int
@@ -25,7 +28,10 @@ class Chunk(NamedTuple):
 
 
 class Document(NamedTuple):
-    """`output_format` is the first one that the header names, which is the one that `rmarkdown::render` writes."""
+    """A parsed R Markdown document.
+
+    `output_format` is the first one that the header names, which is the one that `rmarkdown::render` writes.
+    """
 
     chunks: list[Chunk]
     output_format: str
@@ -36,7 +42,7 @@ class Document(NamedTuple):
 
 
 def read_document(text: str, is_sure: bool) -> Document:
-    """Without `is_sure`, the document may not be rendered at all."""
+    """Parse an R Markdown document. `is_sure` is false if the document may not be rendered at all."""
     header = _FRONT_MATTER.match(text)
     output = header and _OUTPUT.search(header[1])
     has_other_defaults = re.search(r"opts_chunk\$set\([^)]{0,1000}\b(eval *= *[^T ]|error *= *T)", text)

@@ -11,7 +11,10 @@ _OTHER_KERNELS_OF_R = ("xr", "ark")
 
 
 def is_r_notebook(content: bytes) -> bool:
-    """Accepts any bytes. Whoever reads the notebook afterwards reports its faults."""
+    """Return whether the content is a notebook for IRkernel.
+
+    Malformed content raises nothing: whoever reads the notebook afterwards reports its faults.
+    """
     try:
         metadata = parse_notebook(content)["metadata"]
         kernel = metadata.get("kernelspec", {})
@@ -23,8 +26,10 @@ def is_r_notebook(content: bytes) -> bool:
 
 
 def read_r_version(content: bytes) -> str:
-    """Return a minor version such as "4.1", or an empty string. After a change of the kernel, the record may still be
-    that of another language."""
+    """Return the minor version of R that saved the notebook, such as "4.1", or an empty string.
+
+    After a change of the kernel, the record may still be that of another language.
+    """
     language = parse_notebook(content)["metadata"].get("language_info", {})
     found = re.fullmatch(r"([2-9]\.\d{1,2})(\.\d{1,2})?", str(language.get("version", "")), re.ASCII)
     return found[1] if found and str(language.get("name")).lower() == "r" else ""

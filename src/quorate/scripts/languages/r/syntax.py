@@ -1,5 +1,8 @@
-"""Splits R code into statements and calls, far enough to tell code from comments and strings, and to tell what surely
-runs from what runs only on a condition. It accepts any text: R itself reports a syntax error when the job runs."""
+"""Splits R code into statements and calls.
+
+It parses far enough to tell code from comments and strings, and to tell what surely runs from what runs only on a
+condition. It accepts any text: R itself reports a syntax error when the job runs.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,10 @@ _GUARDS = _CONDITIONS | {"function", "\\", "~", "quote", "bquote", "substitute",
 
 
 class Token(NamedTuple):
-    """`kind` is `name`, `string` or `sign`. A token is sure if it is evaluated whenever its statement is reached."""
+    """A token of R code.
+
+    `kind` is `name`, `string` or `sign`. `is_sure` is true if it is evaluated whenever its statement is reached.
+    """
 
     kind: str
     text: str
@@ -37,8 +43,11 @@ class Token(NamedTuple):
 
 @dataclass
 class Call:
-    """`arguments` has the name of each argument, or nothing, and its tokens. A nested call is there with its name and
-    its brackets only."""
+    """A call of an R function.
+
+    `arguments` has the name of each argument, or "", and its tokens. A nested call is there with its name and its
+    brackets only.
+    """
 
     function: Token
     arguments: list[tuple[str, list[Token]]] = field(default_factory=lambda: [("", [])])
@@ -94,7 +103,7 @@ class _Bracket:
 
 
 def parse_statements(code: str, first_line: int = 1, is_sure: bool = True) -> list[Statement]:
-    """Without `is_sure`, the code as a whole runs only on a condition."""
+    """Split R code into its top-level statements. `is_sure` is false if the whole code runs only on a condition."""
     statements = [Statement()]
     brackets = [_Bracket("{", is_sure)]
     is_complete = False

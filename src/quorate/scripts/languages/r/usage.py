@@ -31,7 +31,7 @@ _CONTAINER = "run the program in an image with --container"
 
 
 class Use(NamedTuple):
-    """`place` is a file and a line. If the use is sure, the job fails without the package."""
+    """One use of an R package. `place` is a file and a line. If `is_sure` is set, the job fails without the package."""
 
     package: str
     place: str
@@ -46,9 +46,12 @@ class Obstacle(NamedTuple):
 
 
 class RUsage:
-    """What the R code of a job uses. `guesses` are packages that it may need without naming them. `origins` says where
-    the code installs a package from, if that is not CRAN, and `versions` has those that it asks for.
-    `recorded_r` has the minor version of R that saved each notebook, by its path."""
+    """What the R code of a job uses.
+
+    `guesses` are packages that it may need without naming them. `origins` says where the code installs a package from,
+    if that is not CRAN, and `versions` has those that it asks for. `recorded_r` has the minor version of R that saved
+    each notebook, by its path.
+    """
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self.uses: list[Use] = []
@@ -76,7 +79,11 @@ class RUsage:
         self.guesses = known_packages.packages_on_demand(words)
 
     def _parse_files(self, texts: Mapping[str, str]) -> dict[str, list[Statement]]:
-        """The first file is a step. Another file is also in the job if a comment mentions it, and may never run."""
+        """Return the R statements of each file.
+
+        The first file is a step. Another file may never run, because a mention in a comment is enough to put it into
+        the job.
+        """
         code: dict[str, list[Statement]] = {}
         mentioned = ""
         for path, text in texts.items():
@@ -107,7 +114,10 @@ class RUsage:
         return {f"{path}, cell {cell.number}": parse_statements(cell.code, is_sure=cell.is_sure) for cell in cells}
 
     def _read_document(self, path: str, document: Document, is_sure: bool, is_step: bool) -> None:
-        """A program that renders the document can choose another format than the header has."""
+        """Record the packages and the obstacles of an R Markdown document's output format and chunks.
+
+        The format is sure only for a step, because a program that renders the document can choose another one.
+        """
         self.uses.append(Use("rmarkdown", path, is_sure))
         package, separator, _ = document.output_format.partition("::")
         if separator:
@@ -186,7 +196,7 @@ class RUsage:
 
 
 def _is_r_script(path: str, text: str) -> bool:
-    """The other files are shell scripts and Makefiles that pass code to Rscript."""
+    """Return whether the file is R code, and not a shell script or a Makefile that passes code to Rscript."""
     suffix = PurePosixPath(path).suffix.lower()
     first_line = text.partition("\n")[0]
     if first_line.startswith("#!"):
@@ -239,7 +249,10 @@ def _vector_items(statement: Statement) -> Iterator[str]:
 
 
 def _is_list_of_names(statement: Statement) -> bool:
-    """Whether the statement only builds or filters a vector. This keeps the search away from the analysis itself."""
+    """Return whether the statement only builds or filters a vector.
+
+    This keeps the search away from the analysis itself.
+    """
     harmless = ("c", "list", "unique", "sort", "setdiff", "union", "append", "rownames", "installed.packages")
     return not _defines_function(statement) and all(call.function.text in harmless for call in statement.calls)
 
