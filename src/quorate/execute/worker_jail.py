@@ -67,13 +67,13 @@ class JailPolicy(NamedTuple):
 
 
 def machine_name() -> str:
-    """The name of this machine in the tables. Empty if there is no jail for it."""
+    """Return this machine's architecture as the system call tables name it, or '' if there is no jail for it."""
     name = {"amd64": "x86_64", "arm64": "aarch64"}.get(platform.machine().lower(), platform.machine().lower())
     return name if sys.platform == "linux" and name in seccomp.MACHINES and sys.maxsize > 2**32 else ""
 
 
 def layers() -> dict[str, str]:
-    """The layers that this machine offers, with details. Asks the kernel, and does not change this process."""
+    """Ask the kernel which layers it offers, and return them with details. This process is not changed."""
     if not machine_name():
         return {"rlimits": "POSIX"} if os.name == "posix" else {}
     found = {
@@ -93,13 +93,13 @@ def layers() -> dict[str, str]:
 
 
 def missing(held: Iterable[str], minimum: Iterable[str] = MINIMUM_DEFAULT) -> list[str]:
-    """The entries of `minimum` that `held` does not satisfy."""
+    """Return the entries of `minimum` that `held` does not satisfy."""
     have = set(held)
     return [entry for entry in minimum if not have.intersection(entry.split("|"))]
 
 
 def require(held: Iterable[str], minimum: Iterable[str] = MINIMUM_DEFAULT) -> None:
-    """Raises UnsupportedMachine, with the names of the missing layers, if `held` does not satisfy `minimum`."""
+    """Raise UnsupportedMachine, with the names of the missing layers, if `held` does not satisfy `minimum`."""
     for entry in minimum:
         unknown = set(entry.split("|")) - set(LAYERS)
         if unknown:
@@ -119,7 +119,10 @@ def require(held: Iterable[str], minimum: Iterable[str] = MINIMUM_DEFAULT) -> No
 
 
 def apply_for_gpu(policy: JailPolicy, devices: tuple[str, ...]) -> tuple[str, ...]:
-    """The weaker jail, for a process that has opened a GPU. Landlock and the filter cover the driver's threads too."""
+    """Apply the weaker jail for a process that has opened a GPU, and return the active layers.
+
+    Landlock and the filter cover the driver's threads too.
+    """
     os.nice(policy.niceness)
     held = {
         "unprivileged": drop_privileges(),
@@ -137,9 +140,10 @@ def apply_for_gpu(policy: JailPolicy, devices: tuple[str, ...]) -> tuple[str, ..
 
 
 def apply(policy: JailPolicy) -> tuple[str, ...]:
-    """Applies every layer that this machine has, and returns the active ones. This cannot be undone.
+    """Apply every layer that this machine has, and return the active ones.
 
-    Call it in a process with a single thread, after it has imported and opened everything that it will ever need.
+    This cannot be undone. Call it in a process with a single thread, after it has imported and opened everything that
+    it will ever need.
     """
     if not machine_name():
         return ("rlimits",) if _limit_resources(policy) else ()
@@ -199,7 +203,7 @@ def die_with(parent: int) -> bool:
 
 
 def die_first_without_memory() -> None:
-    """If the machine runs out of memory, the kernel ends this process first."""
+    """Ask the kernel to end this process first if the machine runs out of memory."""
     with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "wb") as score:
         score.write(b"1000")
 
@@ -218,7 +222,7 @@ def _limit_resources(policy: JailPolicy) -> bool:
 
 
 def lower_limits(wanted: dict[int, int]) -> bool:
-    """Sets resource limits for good. One that is lower already stays."""
+    """Lower resource limits irreversibly, and return whether all hold. One that is lower already stays."""
     for kind, value in wanted.items():
         _, hard = resource.getrlimit(kind)
         bounded = value if hard == resource.RLIM_INFINITY else min(value, hard)

@@ -34,7 +34,10 @@ FROM_LEFT = Choice({"uneven": "keep"}, "assign the cells of such rows to the col
 
 
 class Body(NamedTuple):
-    """`rows` are indexes in the grid. `skipped` has those of the rows that are left out, by what they are."""
+    """The rows of data below a header.
+
+    `rows` are indexes in the grid. `skipped` has those of the rows that are left out, by what they are.
+    """
 
     rows: Any
     skipped: dict[str, Any]
@@ -135,7 +138,7 @@ def split_quoted_rows(grid: Grid, header: Header, separator: str, name: str, opt
 
 
 def _changed_header(grid: Grid, top: int, is_data: Any) -> int | None:
-    """A row with most of the header's names, or with other years, as where exports were joined."""
+    """Find a row with most of the header's names, or with other years, as where exports were joined."""
     names = grid.row(top)
     words = [column[top] for column in grid.columns if any(map(str.isalpha, column[top]))]
     has_name = np.any([column.among(words) for column in grid.columns[:2]], axis=0)
@@ -168,7 +171,7 @@ def _comments(grid: Grid) -> list[int]:
 
 
 def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
-    """A row of names soon after an empty row, with numbers below it."""
+    """Find a row of names soon after an empty row, with numbers below it."""
     columns = [column for column in header.numeric if column]
     first = int(np.argmax(is_data))
     starts = np.flatnonzero(grid.is_blank[first:-1] & ~grid.is_blank[first + 1 :]) + first + 1
@@ -189,7 +192,7 @@ def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
 
 
 def _footer(grid: Grid, header: Header, rows: Any) -> list[int]:
-    """All from the first note on, among the last rows that have no figures."""
+    """Return the rows of the footer: all from the first note on, among the last rows that have no figures."""
     tail = rows[1:][-FOOTER_ROWS_MAX:].tolist()
     start = grid.height
     columns = [column for column in header.numeric if column] or header.numeric
@@ -223,7 +226,7 @@ def _is_cut_sentence(grid: Grid, at: int, usual: int) -> bool:
 
 
 def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options: ReadingOptions) -> None:
-    """In a row with more or fewer cells, the numbers may stand in the wrong columns."""
+    """Raise UnclearTable for rows with more or fewer cells, whose numbers may stand in the wrong columns."""
     named = header.rows or [rows[np.argsort(grid.widths[rows])[len(rows) // 2]]]
     width = int(grid.widths[named].max())
     widths = grid.widths[rows]
@@ -263,6 +266,6 @@ def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options
 
 
 def _may_be_shifted(grid: Grid, header: Header, at: int) -> bool:
-    """Whether the last number of a short row would also fit the next column."""
+    """Return whether the last number of a short row would also fit the next column."""
     numbers = [column for column, kind in enumerate(grid.kinds(at)) if kind is Kind.NUMBER]
     return bool(numbers) and numbers[-1] + 1 in header.numeric

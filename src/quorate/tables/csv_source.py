@@ -32,7 +32,7 @@ SEPARATED = {",": "commas", ";": "semicolons", "\t": "tabs", " ": "spaces", NO_S
 
 
 class CsvSource(Source):
-    """Rows count from 1, as in a spreadsheet."""
+    """The cells of a CSV file. Rows count from 1, as in a spreadsheet."""
 
     def __init__(self, data: bytes, name: str, options: ReadingOptions) -> None:
         super().__init__()
@@ -80,7 +80,7 @@ class CsvSource(Source):
         return whole.merge(rows, own) if len(rows) < len(cells) else own
 
     def _without_footnotes(self, cells: TextColumn) -> TextColumn:
-        """(4) is text, and not -4, if each bracket in the column holds the number of a footnote."""
+        """Turn cells such as (4) into text, not -4, if each bracket in the column holds the number of a footnote."""
         notes = self._body.skipped["notes"]
         if not len(notes) or not (cells.data == ord("(")).any():
             return cells
@@ -92,7 +92,10 @@ class CsvSource(Source):
 
     @cached_property
     def _is_point_usual(self) -> bool:
-        """Commas between cells suggest decimal points. Another column can shake that, but proves nothing."""
+        """Whether commas separate the cells and no column shows a decimal comma.
+
+        That suggests decimal points. Another column can cast doubt on them, but proves nothing about this one.
+        """
         return self._separator == "," and not any("," in proved_marks(self.cells(at)) for at in self._header.numeric)
 
     def totals(self, used: Sequence[int]) -> Totals:
@@ -106,7 +109,7 @@ class CsvSource(Source):
         return " | ".join(filter(None, self._grid.row(self.rows[at] - 1)))
 
     def _find_totals(self, formulas: Any) -> Totals:
-        """Unused columns count too: a row of totals has no sum in a column of rates."""
+        """Find the rows of totals. Unused columns count too, because such a row has no sum in a column of rates."""
         numeric = self._header.numeric
         spread = numeric[:: max(1, -(-len(numeric) // TOTAL_COLUMNS_MAX))]
         texts = sorted(set(range(len(self.names))) - set(numeric))[:LABEL_COLUMNS_MAX]
@@ -158,7 +161,10 @@ def split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, s
 
 
 def _has_row_names(sample: str, separator: str) -> bool:
-    """R quotes a name for each row, and gives that column no cell in the header. A further comma may be a decimal."""
+    """Return whether each row begins with a quoted name that has no cell in the header, as R writes it.
+
+    Files with commas are excluded, because a further comma may be a decimal mark.
+    """
     lines = sample.splitlines()
     if separator == "," or len(lines) < 3 or not all(line.startswith('"') and line[-1] != separator for line in lines):
         return False

@@ -268,7 +268,7 @@ class DataTable(Mapping[str, Column]):
         return self._options.missing.startswith("drop")
 
     def _rows(self) -> Any:
-        """The indexes in the source of the rows that are used."""
+        """Return the indexes in the source of the rows that are used."""
         if self._kept is None:
             self._kept = self._rows_for(self._used)
         return self._kept
@@ -415,7 +415,7 @@ class DataTable(Mapping[str, Column]):
 
 
 def aligned(tables: Iterable[DataTable], work: Callable[[], Result]) -> Result:
-    """Calls `work` until it has seen the same rows throughout: each column that it reads may leave out more of them."""
+    """Call `work` until it has seen the same rows throughout: each column that it reads may leave out more of them."""
     own = [table for table in tables if not table._is_aligning]
     try:
         for table in own:

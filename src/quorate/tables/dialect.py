@@ -26,7 +26,7 @@ class Dialect(NamedTuple):
     has_quotes: bool = True
 
     def rows(self, text: str) -> Iterator[list[str]]:
-        """Splits rows of any width, which pyarrow does not."""
+        """Split text into rows of any width, which pyarrow cannot do."""
         lines = io.StringIO(text, newline="")
         if self.has_quotes:
             return csv.reader(lines, delimiter=self.separator, skipinitialspace=True)
@@ -64,12 +64,12 @@ def dialect_of(sample: str, options: ReadingOptions) -> Dialect:
 
 
 def _fit(rows: list[list[str]]) -> int:
-    """How many rows are cut into equally many cells."""
+    """Return the largest number of rows that have the same number of cells, if that is more than one."""
     return max(Counter(len(row) for row in rows if len(row) > 1).values(), default=0)
 
 
 def _heads(sign: str, sample: str) -> bool:
-    """A sign that only joins lists inside the cells of a comma file is missing from the header."""
+    """Return whether `sign` may separate the header too. One that only joins lists in a comma file's cells does not."""
     if sign == ",":
         return True
     above = sample[: sample.rfind("\n", 0, sample.index(sign)) + 1]
@@ -83,7 +83,7 @@ def _heads(sign: str, sample: str) -> bool:
 
 
 def _is_one_column(sample: str, options: ReadingOptions) -> bool:
-    """Numbers such as 1,5 under one name."""
+    """Return whether the sample is a single column of numbers, such as 1,5 under one name."""
     lines = [line for line in sample.splitlines() if line.strip()]
     kinds = [kind_of(line.strip('"')) for line in lines]
     if Kind.NUMBER not in kinds:

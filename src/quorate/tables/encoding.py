@@ -22,7 +22,7 @@ SAMPLE_LINES = 200
 
 
 def utf8_of(data: bytes, name: str, encoding: str) -> tuple[bytes, str]:
-    """The text, and the encoding that it had if that is no Unicode."""
+    """Return the data as UTF-8, and the encoding that was stated or guessed. That is '' for detected Unicode."""
     if not encoding:
         data = as_utf8(data)
         encoding = "" if b"\0" in data or data.isascii() or _decodes(data, "utf-8") else _guess(data)
@@ -42,7 +42,7 @@ def utf8_of(data: bytes, name: str, encoding: str) -> tuple[bytes, str]:
 
 
 def other_readings(text: str, encoding: str) -> Iterator[tuple[str, str]]:
-    """Each usual encoding, with what it makes of a text that was read as `encoding`."""
+    """Yield each usual encoding, with what it makes of a text that was read as `encoding`."""
     for other in ("utf-8", *USUAL):
         with suppress(UnicodeError):
             yield other, text.encode("utf-8" if encoding == DAMAGED else encoding).decode(other)
@@ -57,13 +57,16 @@ def _decodes(data: bytes, encoding: str) -> bool:
 
 
 def _sample(data: bytes) -> Iterator[bytes]:
-    """Short pieces of the first lines that are not ASCII. They end at a byte that is no part of a longer letter."""
+    """Yield short pieces of the first lines that are not ASCII.
+
+    They end at a byte that is no part of a longer letter.
+    """
     for found in islice(re.finditer(rb"([\x80-\xff][^\r\n]{0,200}[0-\xff]{0,2000})[^\r\n]*", data), SAMPLE_LINES):
         yield data[max(0, found.start() - 20) : found.end(1)].splitlines()[-1]
 
 
 def _is_mostly_utf8(sample: bytes) -> bool:
-    """Programs that cut a text to a number of bytes leave half letters."""
+    """Return whether the sample is UTF-8 but for a few broken letters, as left by cutting text at a byte count."""
     text = sample.decode(errors="ignore")
     return len(text) - len(text.encode("ascii", "ignore")) > 3 * (len(sample) - len(text.encode()))
 

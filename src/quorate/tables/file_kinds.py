@@ -61,7 +61,10 @@ def _is_parquet(start: bytes) -> bool:
 
 
 def _content(path: Path, options: ReadingOptions) -> bytes | str:
-    """Large texts are counted before they are loaded. A large Parquet file is not loaded: its path is returned."""
+    """Return the bytes of a file, or only the path of a large Parquet file.
+
+    Large texts are checked against the limits before they are loaded.
+    """
     place = str(expanded(path))
     with open(place, "rb") as file:
         size = os.fstat(file.fileno()).st_size
@@ -78,7 +81,7 @@ def _content(path: Path, options: ReadingOptions) -> bytes | str:
 
 
 def _streamed(file: BinaryIO, name: str, options: ReadingOptions) -> bytes:
-    """A pipe can be read only once, so it is counted on the way."""
+    """Read a pipe, and check the limits on the way, because it can be read only once."""
     kept = Spool()
 
     def block() -> bytes:

@@ -22,7 +22,10 @@ __all__ = ["FOUND_PLACES_MAX", "PLACES_MAX", "Column", "categories_of", "column_
 
 @dataclass(frozen=True, eq=False)
 class Column:
-    """`integers`, `low` and `high` are the numbers times 10 ** `places`. A category is its index in `categories`."""
+    """A column of fixed-point numbers or of categories.
+
+    `integers`, `low` and `high` are the numbers times 10 ** `places`. A category is its index in `categories`.
+    """
 
     name: str
     integers: Any = field(repr=False)
@@ -48,8 +51,11 @@ class Column:
 def column_of(
     values: Any, name: str, places: int | None = None, within: Sequence[Any] | None = None, where: Where | None = None
 ) -> Column:
-    """`values` may have any shape. They are rounded to `places`; without it, `rounding.py` chooses them.
-    Without the range `within`, the column gets the next power of two. Raises BadTable."""
+    """Convert numbers into a fixed-point column.
+
+    `values` may have any shape. They are rounded to `places`; without it, `rounding.py` chooses them. Without the range
+    `within`, the column gets the next power of two. Raises BadTable.
+    """
     array = array_of(values)
     where = where or (lambda at: f"{name}{list(map(int, np.unravel_index(at, array.shape))) or ''}")
     if not array.size:
@@ -109,7 +115,7 @@ def _composed(text: object) -> str:
 
 
 def is_absent(cell: Any) -> bool:
-    """For texts. Few of the signs for a missing number count: NA is also Namibia."""
+    """Return whether a text cell is missing. Few of the signs for a missing number count: NA is also Namibia."""
     return cell is None or cell is np.ma.masked or str(cell).strip() in ("", "<NA>", "nan", "NaN")
 
 
@@ -121,7 +127,10 @@ def what_is_wrong(cell: Any) -> str:
 
 
 def _range_around(integers: Any, places: int) -> tuple[int, int]:
-    """Operators see the range, so it must not give away the smallest or the largest number."""
+    """Return a range around the numbers, widened to a power of two.
+
+    Operators see it, so it must not give away the smallest or the largest number.
+    """
     least = int(integers.min())
     most = int(integers.max())
     if places > FOUND_PLACES_MAX and max(-least, most) < 10**places:  # a range up to 1 would leave no room for a sum

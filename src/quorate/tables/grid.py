@@ -29,7 +29,10 @@ ODD_ROWS_AT_ONCE = 10_000
 
 
 class Grid:
-    """Short rows are filled with empty cells; `widths` has the number of cells that each row had."""
+    """The cells of a file as columns of text.
+
+    Short rows are filled with empty cells; `widths` has the number of cells that each row had.
+    """
 
     def __init__(self, columns: list[TextColumn], widths: Any) -> None:
         self.columns = columns
@@ -81,7 +84,7 @@ def _single_spaced(data: bytes) -> bytes:
 
 
 def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[int, str]]:
-    """The columns of the rows with `width` cells, and the text of all other rows by their index."""
+    """Return the columns of the rows with `width` cells, and the text of all other rows by their index."""
     dialect = Dialect(dialect.separator, dialect.has_quotes and b'"' in data)
     # Without quotation marks, each line end ends a row. pyarrow's own threads would not number the odd rows.
     middle = 0 if dialect.has_quotes or width > PLAIN_COLUMNS_MAX else data.rfind(b"\n", 0, len(data) // 2) + 1
@@ -103,7 +106,7 @@ def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[i
 
 
 def _pool(is_small: bool) -> Any:
-    """pyarrow's own is faster, but numpy can use again what that of the system frees."""
+    """Choose a memory pool. pyarrow's own is faster, but numpy can reuse the memory that the system's pool frees."""
     return pa.default_memory_pool() if is_small else pa.system_memory_pool()
 
 
@@ -157,7 +160,7 @@ def _with_odd_rows(columns: list[Any], odd: dict[int, str], dialect: Dialect, na
 
 
 def require_no_merged_rows(grid: Grid, separator: str, name: str) -> None:
-    """A stray quotation mark, such as a ditto mark, makes one cell of all up to the next one."""
+    """Raise UnclearTable if a stray quotation mark, such as a ditto mark, seems to join rows into one cell."""
     broken = [column.matches("\n") for column in grid.columns if (column.data == ord("\n")).any()]
     if not broken:
         return

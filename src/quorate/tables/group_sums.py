@@ -21,14 +21,17 @@ GOLDEN_RATIO = (1 + 5**0.5) / 2
 
 
 class Group(NamedTuple):
-    """It `is_nested` if the other rows add up to more, because they contain one another too."""
+    """Rows that total the others. It `is_nested` if the others add up to more, as they contain one another too."""
 
     rows: Any
     is_nested: bool
 
 
 def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> Group | None:
-    """Looks among the rows that are `left`. `keys` are the columns that may hold labels."""
+    """Find a group among the rows that are `left` whose numbers are the sum of the others.
+
+    `keys` are the columns that may hold labels.
+    """
     rows = np.flatnonzero(left & has_number)
     if len(rows) < 6:
         return None
@@ -51,8 +54,10 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
 
 
 def share_proved(sums: RowSums, keys: Sequence[TextColumn], totals: Any, parts: Any) -> float:
-    """Compares the `totals` with the `parts` that share their other labels, wherever none has a gap. The share that
-    add up, or 0 if chance could explain them. Both are indexes of rows."""
+    """Return the share of the `totals` that equal the sum of the `parts` with the same other labels.
+
+    Sums with a gap are skipped. The share is 0 if chance could explain it. Both arguments are indexes of rows.
+    """
     if not 0 < len(totals) < len(parts):
         return 0
     groups = np.zeros(sums.height, np.int64)
@@ -78,7 +83,7 @@ def share_proved(sums: RowSums, keys: Sequence[TextColumn], totals: Any, parts: 
 
 
 def blank_category(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list[int]:
-    """Those among `rows` whose category is empty, if period by period they are roughly the sum of the others."""
+    """Return the `rows` with an empty category, if period by period they are roughly the sum of the others."""
     for key in keys:
         blanks = key.blanks()
         if not blanks.any() or not 3 <= np.count_nonzero(inside := blanks[rows]) <= len(rows) / 3:
@@ -98,7 +103,7 @@ def _adds_up_roughly(values: Any, inside: Any, periods: Any) -> bool:
 
 
 def _is_one_level(values: Any, inside: Any, rows: Any, keys: Sequence[TextColumn]) -> bool:
-    """Whether the rows with codes of one length have exactly the same sum: 0, then 01 and 02, then 0101."""
+    """Return whether the rows with codes of one length add up exactly to the group: 0, then 01 and 02, then 0101."""
     own = values[inside].sum()
     for key in keys if round(own) % 100 else ():
         lengths = np.diff(key.offsets)[rows[~inside]]
@@ -109,7 +114,7 @@ def _is_one_level(values: Any, inside: Any, rows: Any, keys: Sequence[TextColumn
 
 
 def _candidates(sums: RowSums, rows: Any, keys: Sequence[TextColumn], has_number: Any) -> Iterator[tuple[Any, ...]]:
-    """A column, its unit, and a mask of the rows that share a label or a heading with its largest value."""
+    """Yield a column, its unit, and a mask of the rows that share a label or a heading with its largest value."""
     columns = sums.columns if len(rows) == sums.height else sums.values(rows)
     tops = [values.argmax() for values in columns]
     # A sample saves time. Even steps could meet the same label each time.
@@ -128,7 +133,7 @@ def _candidates(sums: RowSums, rows: Any, keys: Sequence[TextColumn], has_number
 
 
 def _periods(inside: Any, rows: Any, keys: Sequence[TextColumn]) -> Iterator[Any]:
-    """Ways to number the rows so that a total and its parts have the same number."""
+    """Yield ways to number the rows so that a total and its parts have the same number."""
     yield np.zeros(len(rows), int)
     yield np.cumsum(inside)
     yield np.cumsum(inside) - inside

@@ -25,7 +25,10 @@ UNIT = re.compile(
 
 
 class Header(NamedTuple):
-    """`rows` are indexes in the grid, and the data begin at `end`. `numeric` are the columns with mostly numbers."""
+    """The rows that name the columns.
+
+    `rows` are indexes in the grid, and the data begin at `end`. `numeric` are the columns with mostly numbers.
+    """
 
     rows: list[int]
     end: int
@@ -73,7 +76,7 @@ def offer_header(number: int, meaning: str) -> Choice:
 
 
 def has_years(grid: Grid, at: int, columns: list[int]) -> bool:
-    """Whether these cells are years, recent or close to one another, above cells that are not."""
+    """Return whether these cells are years, recent or close to one another, above cells that are not."""
     row = grid.row(at)
     below = grid.row(at + 1)
     if len(columns) < 2 or not all(YEAR.fullmatch(row[one]) and not YEAR.fullmatch(below[one]) for one in columns):
@@ -83,7 +86,7 @@ def has_years(grid: Grid, at: int, columns: list[int]) -> bool:
 
 
 def names_of(grid: Grid, header: Header) -> list[list[str]]:
-    """For each column its name, followed by the other names that it answers to. An empty column has the name ''."""
+    """Return for each column its name, followed by its aliases. An empty column has the name ''."""
     rows = [grid.row(at) for at in header.rows]
     if not rows:
         return [[str(number), f"column {number}"] for number in range(1, len(grid.columns) + 1)]
@@ -111,7 +114,7 @@ def _filled(grid: Grid, at: int) -> int:
 
 
 def _data_rows(grid: Grid, sample: list[int]) -> list[int]:
-    """The rows with numbers, without the narrow ones of a preamble."""
+    """Return the rows with numbers, without the narrow ones of a preamble."""
     rows = [at for at in sample if Kind.NUMBER in grid.kinds(at)] or sample
     most = sorted(_filled(grid, at) for at in rows)[-2 if len(rows) > 3 else -1]
     return [at for at in rows if 3 * _filled(grid, at) > 2 * most]
@@ -192,14 +195,17 @@ def _is_data(grid: Grid, at: int, data: list[int], numeric: list[int]) -> bool:
 
 
 def _are_column_numbers(row: list[str]) -> bool:
-    """Offices number their columns, though not always those of the labels."""
+    """Return whether the row numbers the columns 1, 2, 3 and so on. The columns of labels may have no number."""
     cells = [cell.strip("()") for cell in row if cell]
     is_long = len(cells) == len(row) > 2 or (len(cells) > 3 and not row[0])
     return is_long and cells == [str(number + 1) for number in range(len(cells))]
 
 
 def _continues(grid: Grid, above: int, at: int, numeric: list[int], is_stated: bool) -> bool | None:
-    """Whether a row has more names, or units; None if only the user knows. Words in place of numbers are data."""
+    """Return whether a row continues the header with names or units, or None if only the user can tell.
+
+    Words in place of numbers are data.
+    """
     row = grid.row(at)
     upper = grid.row(above)
     kinds = grid.kinds(at)

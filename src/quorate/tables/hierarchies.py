@@ -22,7 +22,7 @@ CLOSE = 0.01
 
 
 def parent_rows(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list[int]:
-    """Some of the `rows` that contain others of them."""
+    """Return some of the `rows` that contain others of them."""
     rows = rows[:ROWS_MAX]
     if len(rows) < 2:
         return []
@@ -56,7 +56,7 @@ def _parent_names(names: TextColumn, codes: Any, values: Any) -> Any:
 
 
 def _lettered_twins(names: TextColumn, amounts: Any) -> Any:
-    """Sections have letters and their divisions numbers. A section with one division repeats its long amounts."""
+    """Return a mask of the lettered sections whose long amounts repeat those of exactly one numbered division."""
     is_section = names.matches("^[A-Z]$")
     divisions = amounts[:, names.matches(r"^\d\d$")]
     for at in np.flatnonzero(is_section):
@@ -66,7 +66,7 @@ def _lettered_twins(names: TextColumn, amounts: Any) -> Any:
 
 
 def _outlines(names: TextColumn) -> Iterator[Any]:
-    """Ways to give each name the index of its parent, or `len(names)` if it has none."""
+    """Yield ways to give each name the index of its parent, or `len(names)` if it has none."""
     if names.matches(CODE).mean() >= 0.5 and not names.matches(r"^\d+\.\d+$").all():
         codes = [found[1] if (found := re.match(CODE, name)) else "" for name in names]
         yield _by_prefix(codes)
@@ -97,7 +97,10 @@ def _by_indent(depths: list[int]) -> Any:
 
 
 def _holding(parents: Any, own: Any, counts: Any) -> Any:
-    """A mask of the names whose amount confirms that they hold their children. Serial numbers have prefixes too."""
+    """Return a mask of the names whose amount confirms that they contain their children.
+
+    A prefix alone is no proof, because serial numbers have prefixes too.
+    """
     children = np.bincount(parents)[:-1]
     added = np.bincount(parents, own)[:-1]
     is_split = (children > 1) & (np.bincount(parents, counts)[:-1] > counts) & (own > 0)

@@ -60,7 +60,10 @@ def labelled_totals(
 
 
 def set_apart(labelled: Sequence[Labels], keys: Sequence[TextColumn], has_number: Any) -> list[int]:
-    """Outer rows that only their labels tell from the rest, as with rates: a nation, or the one row without a code."""
+    """Return outer rows that only their labels tell from the rest, as in a table of rates.
+
+    Examples are a nation, or the one row without a code.
+    """
     for labels in labelled:
         nameless = labels.nameless & has_number
         named = has_number & ~nameless
@@ -91,7 +94,10 @@ def _closes_blocks(sums: RowSums, rows: Any, parts: Any) -> Any:
 
 
 def _proved_categories(sums: RowSums, keys: Sequence[TextColumn], codes: Any, marked: Any, share_min: float) -> Any:
-    """The rows of each `marked` label that adds up where nothing is withheld. It means the same everywhere else."""
+    """Return a mask of the rows of each `marked` label that adds up where nothing is withheld.
+
+    The label is taken to mean the same everywhere else.
+    """
     names = np.unique(codes[marked])
     parts = np.flatnonzero(~np.isin(codes, names))
     shares = {name: share_proved(sums, keys, np.flatnonzero(codes == name), parts) for name in names[:TRIED_MAX]}
@@ -152,7 +158,10 @@ def _recurs_like_a_total(labels: Labels, rows: Any) -> bool:
 
 
 def _is_plainly_named(sums: RowSums, labels: Labels, rows: Any, parts: Any, all_fit: bool) -> Any:
-    """A firm named Total Care may fit by chance, but hardly in many digits, or as one of several that all fit."""
+    """Return for each row whether its label clearly names a total.
+
+    A firm named Total Care may add up by chance, but hardly in many digits, or as one of several that all do.
+    """
     is_phrase = labels.phrases[rows]
     closely = (sums.digits(row, np.flatnonzero(parts)) >= BEYOND_CHANCE for row in rows[is_phrase])
     is_unlikely = all_fit if is_phrase.sum() > 1 else any(closely)
@@ -160,7 +169,10 @@ def _is_plainly_named(sums: RowSums, labels: Labels, rows: Any, parts: Any, all_
 
 
 def _named_subtotals(sums: RowSums, labels: Labels, has_number: Any) -> Any:
-    """The rows such as Total East, on any level. If a third add up, the others may have gaps among their parts."""
+    """Return the subtotals such as Total East, on any level.
+
+    If a third of them add up, the others count too, because they may have gaps among their parts.
+    """
     rows = np.flatnonzero(labels.phrases & has_number)
     parts = np.flatnonzero(has_number & ~labels.phrases)
     if not 0 < len(rows) <= len(parts):
@@ -177,7 +189,7 @@ def _named_subtotals(sums: RowSums, labels: Labels, has_number: Any) -> Any:
 
 
 def _fits_known_cells(sums: RowSums, totals: Any, parts: Any) -> bool:
-    """Whether the totals together are the sum of the parts, but for rounding and for what the gaps may hide."""
+    """Return whether the totals together are the sum of the parts, but for rounding and what the gaps may hide."""
     if not 0 < 2 * np.count_nonzero(totals) <= np.count_nonzero(parts):
         return False
     stated = sums.values(totals)
@@ -193,13 +205,16 @@ def _fits_known_cells(sums: RowSums, totals: Any, parts: Any) -> bool:
 
 
 def _is_large(sums: RowSums, parts: Any) -> Any:
-    """The rows that are above the mean of the parts in most columns."""
+    """Return a mask of the rows that are above the mean of the parts in most columns."""
     return np.mean([column * np.count_nonzero(parts) > column[parts].sum() for column in sums.columns], axis=0) > 0.5
 
 
 def _is_ordinary(sums: RowSums, labels: Labels, rows: Any, parts: Any) -> bool:
-    """Deep in a long list, and in no column the largest: the village Alle. In each year, it could be a mean of rates,
-    unless some counts dwarf it."""
+    """Return whether rows with a label like a total seem to be data, such as the village Alle.
+
+    They must lie deep in a long list, and be the largest in no column. A label that recurs each year could be a mean of
+    rates, so some counts must also dwarf it.
+    """
     codes = labels.categories.codes if labels.categories and len(rows) > 1 else np.arange(sums.height)
     is_deep = min(len(set(codes[parts & side])) for side in (codes < codes[rows[0]], codes > codes[rows[0]])) > 10
     own = sums.values(rows).max(axis=1)
@@ -209,12 +224,12 @@ def _is_ordinary(sums: RowSums, labels: Labels, rows: Any, parts: Any) -> bool:
 
 
 def _is_outside(parts: Any) -> Any:
-    """The rows above the first part, and below the last."""
+    """Return a mask of the rows above the first part or below the last."""
     return ~np.logical_or.accumulate(parts) | ~np.logical_or.accumulate(parts[::-1])[::-1]
 
 
 def _is_rough_total(sums: RowSums, row: int, parts: Any) -> bool:
-    """It is the sum of a first breakdown, or close to the sum of many parts in several columns."""
+    """Return whether the row is the sum of a first breakdown, or near the sum of many parts in several columns."""
     value = sums.values(row)
     whole = sums.values(parts).sum(axis=1)
     close = np.count_nonzero(abs(value - whole) < 0.02 * abs(value))
@@ -222,8 +237,11 @@ def _is_rough_total(sums: RowSums, row: int, parts: Any) -> bool:
 
 
 def _share_adding_up(sums: RowSums, rows: Any, parts: Any, is_summary: Any) -> Any:
-    """For each row, the share of its numbers that are the sum of the parts: of all, of those above it, or of those up
-    to the next such row on either side. For a summary, their mean counts too."""
+    """Return for each row the share of its numbers that are the sum of the parts.
+
+    It tries all parts, those above the row, and those up to the next such row on either side. For a summary, their mean
+    counts too.
+    """
     values = sums.values(rows)
     top = np.zeros_like(rows)
     bottom = np.full_like(rows, sums.height)
@@ -243,7 +261,10 @@ def _share_adding_up(sums: RowSums, rows: Any, parts: Any, is_summary: Any) -> A
 
 
 def _could_be_totals(sums: RowSums, rows: Any, parts: Any, is_plain: bool) -> bool:
-    """Totals fail to add up if parts are withheld or overlap, or if the numbers are rates."""
+    """Return whether the rows could be totals although they do not add up.
+
+    That happens if parts are withheld or overlap, or if the numbers are rates.
+    """
     values = sums.values(rows)
     others = sums.values(parts)
     together = values.sum(axis=1)
@@ -260,7 +281,10 @@ def _could_be_totals(sums: RowSums, rows: Any, parts: Any, is_plain: bool) -> bo
 
 
 def _total_categories(sums: RowSums, categories: Categories, has_number: Any) -> Any:
-    """A mask of rows. They need not add up: a total is the largest category, or, for rates, lies among the others."""
+    """Return a mask of the rows whose category seems to be a total.
+
+    They need not add up: a total is the largest category, or, for rates, lies among the others.
+    """
     codes = categories.codes
     counts = np.bincount(codes, has_number)
     is_part = (counts > 0) & ~(categories.likely | categories.possible | categories.certain)

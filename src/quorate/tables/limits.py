@@ -37,7 +37,7 @@ def _count(sign: str, block: bytes) -> int:
 
 
 def require_text_within(name: str, blocks: Iterable[bytes], separator: str = ",") -> None:
-    """Counts line ends and separators, one block at a time."""
+    """Raise TooLarge if the text exceeds a limit. Line ends and separators are counted one block at a time."""
     counts: Counter[str] = Counter()
     signs = {*",;\t|", separator}
     for block in blocks:

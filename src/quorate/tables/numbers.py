@@ -35,7 +35,10 @@ class Doubt(NamedTuple):
 
 @dataclass(frozen=True)
 class Numbers:
-    """`floats` has NaN for each cell that is no number. Where a float is not precise enough, `exact` decides."""
+    """The numbers of one column.
+
+    `floats` has NaN for each cell that is no number. Where a float is not precise enough, `exact` decides.
+    """
 
     floats: Any
     gaps: Any
@@ -67,14 +70,17 @@ class Numbers:
 
 
 def array_of(values: Any) -> Any:
-    """Keeps each cell as it is. numpy would drop a mask, and turn a mixed list into texts or floats."""
+    """Convert values to an array without changing a cell.
+
+    numpy alone would drop a mask, and turn a mixed list into texts or floats.
+    """
     if hasattr(values, "filled") or (hasattr(values, "isna") and values.ndim == 1 and values.hasnans):
         values = values.tolist()
     return np.asarray(values, dtype=None if hasattr(values, "__array__") else object)
 
 
 def numbers_in(flat: Any) -> Numbers:
-    """A float means the decimal that Python prints for it."""
+    """Read a flat array as numbers. A float stands for the decimal that Python prints for it."""
     if flat.dtype.kind in "biuf":
         floats = np.ma.filled(flat if flat.dtype.kind == "f" else flat.astype(float), np.nan)
         gaps = np.isnan(floats)

@@ -73,7 +73,7 @@ class ReadingOptions:
     uneven: str = ""
 
     def refuse(self, kind: str, *names: str) -> None:
-        """Refuses the options that mean nothing for this kind of source."""
+        """Raise InvalidField if one of the named options is set, because it does not apply to this kind of source."""
         for name in names:
             if getattr(self, name) not in ("", None, ()):
                 raise InvalidField(

@@ -26,12 +26,12 @@ SMALL_COLUMN_BYTES = 4 * MIB
 
 
 class ParquetSource(Source):
-    """Rows count from 0, as in pandas."""
+    """The cells of a Parquet file. Rows count from 0, as in pandas."""
 
     form = "Parquet"
 
     def __init__(self, content: bytes | str, name: str) -> None:
-        """`content` may be the path of a file, which then stays open."""
+        """Open the file and read its metadata. `content` may be the path of a file, which then stays open."""
         super().__init__()
         self._name = name
         self._cells: dict[int, Any] = {}
@@ -74,7 +74,10 @@ class ParquetSource(Source):
         return columns
 
     def _labels(self, index: int, held_bytes: int) -> TextColumn | None:
-        """The start of each cell. A large column is spelled out only if its dictionary has a word for a total."""
+        """Return the start of each cell of a text column, or None if the column is not searched for totals.
+
+        A large column is expanded only if its dictionary has a word for a total.
+        """
         if self._unpacked_size(index) > max(SMALL_COLUMN_BYTES, PROSE_BYTES * len(self.rows)):
             return None
         chunks = [_shortened(chunk) for chunk in self._chunks(index)]
@@ -110,7 +113,10 @@ class ParquetSource(Source):
         return parts
 
     def _require_sound_statistics(self, title: str) -> None:
-        """`group.column` ends the process if they are damaged, but a read raises. Without data, it unpacks nothing."""
+        """Raise if the statistics of a column are damaged, because `group.column` would then end the process.
+
+        A read raises instead, and on an empty buffer it unpacks nothing.
+        """
         hollow = pyarrow.parquet.ParquetFile(pa.BufferReader(b""), metadata=self._file.metadata)
         for group in range(len(self._groups)):
             try:
@@ -123,7 +129,7 @@ class ParquetSource(Source):
         return os.fstat(self._stream.fileno()).st_mtime_ns if isinstance(self._stream, pa.OSFile) else 0
 
     def _require_rows(self, found: int, stated: int) -> None:
-        """pyarrow does not compare the counts of a file, and stops at the lowest."""
+        """Raise BadTable if two row counts of the file differ. pyarrow would silently stop at the lower one."""
         if found != stated:
             raise self._damaged(f"it reports both {stated:,} and {found:,} rows")
 
@@ -146,7 +152,7 @@ def _is_text(kind: Any) -> bool:
 
 
 def _shortened(chunk: Any) -> tuple[TextColumn, Any]:
-    """The start of each different text, and for each row the index of its own. A null is an empty text."""
+    """Return the start of each different text, and for each row the index of its own. A null is an empty text."""
     chunk.validate(full=True)
     coded = chunk.dictionary_encode()
     names = pc.utf8_slice_codeunits(coded.dictionary.cast(pa.string()), 0, LABEL_LETTERS_MAX)

@@ -23,7 +23,7 @@ TOLERANCE = 0.005
 
 
 def highest_totals(sums: RowSums, labelled: Sequence[Labels], is_total: Any) -> Any:
-    """The largest labelled total, and the others of its level: `Total, All ages` in each year."""
+    """Return the largest labelled total, and the others of its level: `Total, All ages` in each year."""
     worded = [(labels, labels.categories) for labels in labelled if labels.categories]
     named = [(labels.sums | labels.phrases | categories.wholes) & is_total for labels, categories in worded]
     rows = np.flatnonzero(np.any(named, axis=0))
@@ -41,7 +41,7 @@ def highest_totals(sums: RowSums, labelled: Sequence[Labels], is_total: Any) -> 
 
 
 def overlapping(sums: RowSums, totals: Any, left: Any, keys: Sequence[TextColumn]) -> list[int]:
-    """The largest of the rows that are `left`, if they exceed the `totals`."""
+    """Return the largest of the rows that are `left`, if together they exceed the `totals`."""
     rows = np.flatnonzero(left)
     if not len(totals) or len(rows) < 3 or not _excess(sums, totals, rows)[0]:
         return []
@@ -59,7 +59,7 @@ def overlapping(sums: RowSums, totals: Any, left: Any, keys: Sequence[TextColumn
 
 
 def _are_subtotals(sums: RowSums, totals: Any, rows: Any, keys: Sequence[TextColumn]) -> bool:
-    """Each adds up under a name of its own, and the few other rows belong to no group."""
+    """Return whether each total adds up under a name of its own, and only a few rows belong to no group."""
     if len(totals) > SAMPLE_ROWS or not all(len(key.take(totals).distinct()[0]) == len(totals) for key in keys):
         return False
     is_most = sums.values(rows).sum() < 1.5 * sums.values(totals).sum()
@@ -67,7 +67,7 @@ def _are_subtotals(sums: RowSums, totals: Any, rows: Any, keys: Sequence[TextCol
 
 
 def _excess(sums: RowSums, totals: Any, rows: Any) -> tuple[list[int], bool]:
-    """The largest row if the columns of amounts mostly exceed their totals, and whether they mostly equal them."""
+    """Return the largest row if most columns of amounts exceed their totals, and whether they equal them instead."""
     stated = sums.values(totals)
     parts = sums.values(rows)
     whole = stated.sum(axis=1)
@@ -84,14 +84,14 @@ def _excess(sums: RowSums, totals: Any, rows: Any) -> tuple[list[int], bool]:
 
 
 def missed_totals(sums: RowSums, is_total: Any, highest: Any, rows: Any) -> list[int]:
-    """Some of the remaining `rows` that still seem to be sums of others."""
+    """Return some of the remaining `rows` that still seem to be sums of others."""
     if not _may_be_partial(sums, np.flatnonzero(is_total), highest, rows):
         return sums.containing(rows, CHANCE_MAX)
     return sums.containing(rows, CHANCE_AMONG_SUBTOTALS) or _above_subtotals(sums, is_total, rows)
 
 
 def _may_be_partial(sums: RowSums, totals: Any, highest: Any, rows: Any) -> bool:
-    """Whether totals were found, but nothing shows that the remaining `rows` are just their parts."""
+    """Return whether totals were found, but nothing shows that the remaining `rows` are just their parts."""
     if not len(totals):
         return False
     whole = sums.values(rows).sum(axis=1, keepdims=True)
@@ -100,7 +100,10 @@ def _may_be_partial(sums: RowSums, totals: Any, highest: Any, rows: Any) -> bool
 
 
 def _above_subtotals(sums: RowSums, is_total: Any, rows: Any) -> list[int]:
-    """A first or last row that exceeds each subtotal and all other `rows` together: not all its parts are listed."""
+    """Find a first or last row that exceeds each subtotal, and all other `rows` together.
+
+    It is taken for a total whose parts are not all listed.
+    """
     if not len(rows) or not is_total[rows[0] : rows[-1]].any():
         return []
     for row in {0, sums.height - 1} & {rows[0], rows[-1]}:

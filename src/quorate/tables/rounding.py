@@ -25,7 +25,7 @@ Where = Callable[[int], str]
 
 
 class Rounded(NamedTuple):
-    """`is_cut` says that more than the noise of floats was lost, though the user stated no places."""
+    """Numbers as scaled integers. `is_cut` says that more than float noise was lost, though no places were stated."""
 
     integers: Any
     places: int
@@ -58,7 +58,10 @@ def rounded(numbers: Numbers, places: int | None, name: str, where: Where) -> Ro
 
 
 def rounded_for_range(numbers: Numbers, bound: float, where: Where) -> Rounded:
-    """Operators see the places. So they follow from `bound`, the size of a stated range, and not from the cells."""
+    """Round to places that follow from `bound`, the size of a stated range.
+
+    Operators see the places, so these should not depend on the cells.
+    """
     top = int(np.abs(numbers.floats).argmax())
     largest = abs(float(numbers.floats[top]))
     places = _most_places(max(bound, largest), len(numbers.floats))
@@ -73,13 +76,13 @@ def _digits(size: float) -> int:
 
 
 def _most_places(size: float, count: int) -> int:
-    """They leave room for the sum of `count` numbers of this size."""
+    """Return the most decimal places that leave room for the sum of `count` numbers of this size."""
     room = math.floor(math.log10(SUM_LIMIT / count) - math.log10(size))
     return max(0, min(max(FOUND_PLACES_MAX, KEPT_DIGITS - _digits(size)), room, PLACES_MAX))
 
 
 def _short_decimals(floats: Any, digits: int) -> Rounded | None:
-    """The fewest places with which nothing is lost."""
+    """Convert the floats with the fewest places that lose nothing, or return None if too many are needed."""
     most = min(max(FOUND_PLACES_MAX, KEPT_DIGITS - digits), FLOAT_DIGITS - digits, PLACES_MAX)
     for places in range(most + 1):
         for part in (floats[:100], floats):

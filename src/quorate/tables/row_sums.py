@@ -19,7 +19,10 @@ BEYOND_CHANCE = 3
 
 
 class RowSums:
-    """Columns of floats, with 0 for a gap. Results have a row for each column."""
+    """Compares rows with sums of other rows.
+
+    It holds columns of floats, with 0 for a gap. Results have a row for each column.
+    """
 
     def __init__(self, columns: Sequence[Any]) -> None:
         self.columns = [
@@ -41,7 +44,7 @@ class RowSums:
         return np.array([column[rows] for column in self.columns])
 
     def between(self, counted: Any, starts: Any, ends: Any) -> tuple[Any, Any]:
-        """The sums of the `counted` rows from each start up to its end, and how many rows these are."""
+        """Return the sums of the `counted` rows from each start up to its end, and how many rows these are."""
 
         def summed(column: Any) -> Any:
             running = np.concatenate([[0], np.cumsum(column * counted)])
@@ -50,12 +53,12 @@ class RowSums:
         return np.array([summed(column) for column in self.columns]), summed(counted)
 
     def agree(self, values: Any, sums: Any, counts: Any) -> Any:
-        """Each part may have been rounded by itself."""
+        """Return where `values` equal `sums`, allowing for the rounding of each of the `counts` parts."""
         slack = np.minimum(self.units * np.sqrt(counts), abs(values) * 0.011) + abs(values) * 1e-11
         return (abs(values - sums) <= slack) & (values != 0) & (counts > 0)
 
     def digits(self, row: int, parts: Any) -> float:
-        """How many digits of the row agree with the sum of `parts`, or 0 if most columns disagree."""
+        """Return how many digits of the row agree with the sum of `parts`, or 0 if most columns disagree."""
         value = self.values([row])
         addends = self.values(parts)
         sums = addends.sum(axis=1, keepdims=True)
@@ -75,7 +78,7 @@ class RowSums:
         return float(sum(found.values())) if 3 * agreeing.sum() >= against else 0
 
     def grand_total(self, rows: Any) -> list[int]:
-        """The one among `rows` that is the sum of all the others."""
+        """Find the one among `rows` that is the sum of all the others."""
         if len(rows) < 3:
             return []
         for column, unit in zip(self.columns, self.units[:, 0], strict=True):
@@ -94,8 +97,11 @@ class RowSums:
         return []
 
     def near_total(self, rows: Any) -> list[int]:
-        """A first or last row within a thousandth of the sum of many others; its other cells may be of any kind. Or
-        one that is within a hundredth in many columns, as if a small part were not listed."""
+        """Find a first or last row that is nearly the sum of the others.
+
+        It is within a thousandth of the sum of many rows in one column, whatever its other cells are; or within a
+        hundredth in many columns, as if a small part were not listed.
+        """
         if 2 < len(rows) <= SAMPLE_ROWS:
             for row in (rows[0], rows[-1]):
                 value = self.values(row)
@@ -112,7 +118,7 @@ class RowSums:
         return []
 
     def outer_means(self, rows: Any) -> list[int]:
-        """The first or last of the `rows`, if it is closer to the mean of the others than chance explains."""
+        """Return the first or last of the `rows`, if it is closer to the mean of the others than chance explains."""
         if len(rows) < 4:
             return []
         digits: dict[int, list[float]] = {0: [], -1: []}
@@ -128,7 +134,7 @@ class RowSums:
         return [int(rows[at]) for at in likely if sum(set(digits[at])) >= BEYOND_CHANCE]
 
     def containing(self, rows: Any, chance_max: float) -> list[int]:
-        """Some of the `rows` that are sums of others, in a tree that is too uneven to find them all."""
+        """Return some of the `rows` that are sums of others, in a tree that is too uneven to find them all."""
         rows = rows[:SAMPLE_ROWS]
         if len(rows) < 4:
             return []
@@ -144,7 +150,10 @@ class RowSums:
         return []
 
     def breakdown_end(self, row: int, parts: Any) -> int | None:
-        """How many of the first `parts` add up to the row, in long numbers. Further breakdowns of it may follow."""
+        """Return how many of the first `parts` add up to the row in many digits, or None.
+
+        Further breakdowns of the row may follow them.
+        """
         value = self.values([row])
         running = np.cumsum(self.values(parts[:SAMPLE_ROWS]), axis=1)
         counts = np.arange(1, running.shape[1] + 1)
@@ -153,7 +162,7 @@ class RowSums:
         return int(digits.argmax()) + 1 if digits.max() > 2 * BEYOND_CHANCE else None
 
     def leading_group(self, rows: Any) -> list[int]:
-        """A few first or last rows that together are the sum of all others, as regions are of their towns."""
+        """Find a few first or last rows that together are the sum of all others, as regions are of their towns."""
         count = min(len(rows) // 4, GROUP_ROWS_MAX)
         if count < 2:
             return []
@@ -169,14 +178,14 @@ class RowSums:
         return []
 
     def subtotals(self, rows: Any, digits_min: float = BEYOND_CHANCE) -> list[int]:
-        """Those among `rows` that are each the sum of the rows next to them, all below or all above."""
+        """Return those among `rows` that are each the sum of the rows next to them, all below or all above."""
         for ordered in (rows, rows[::-1]):
             if found := self._heads(ordered[:SAMPLE_ROWS], digits_min):
                 return found if len(rows) <= SAMPLE_ROWS else self._heads(ordered, digits_min)
         return []
 
     def sums_neighbours(self, rows: Any, parts: Any) -> Any:
-        """For each row, whether it is the sum of some of the `parts` right above it, or right below it."""
+        """Return for each row whether it is the sum of some of the `parts` right above it, or right below it."""
         found = np.zeros(len(rows), bool)
         for at, row in enumerate(rows):
             value = self.values([row])
@@ -216,8 +225,11 @@ class RowSums:
 
 
 def _exact_heads(values: Any, chance_max: float) -> list[int]:
-    """Where whole numbers equal the sum of a few before them, if chance explains so many with less than `chance_max`.
-    Each such sum then stands for its parts, so that the next level shows too."""
+    """Return the indexes of whole numbers that equal the sum of a few before them.
+
+    They count only if the probability of so many by chance is below `chance_max`. Each such sum then stands for its
+    parts, so that the next level shows too.
+    """
     kept = np.flatnonzero((np.diff(values, prepend=0) != 0) & (values > 0))  # a row with one part repeats it
     numbers = values[kept].astype(np.int64).tolist()
     if 2 * len(set(numbers)) <= len(numbers):  # a few prices that recur fit easily

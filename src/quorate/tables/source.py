@@ -97,7 +97,7 @@ class Source(ABC):
         return " | ".join(filter(None, (*labels, *(f"{cell:.15g}" for cell in cells.values()))))
 
     def advice(self, name: str) -> str:
-        """The option that may bring out a column that was not found."""
+        """Suggest an option with which the missing column `name` might be found, or return ''."""
         return ""
 
 
@@ -125,6 +125,7 @@ class ArraySource(Source):
 
 
 def folded(name: object) -> str:
+    """Normalize the case, spacing and Unicode form of a name, for comparison."""
     return " ".join(unicodedata.normalize("NFKC", str(name)).casefold().split())
 
 

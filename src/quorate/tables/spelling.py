@@ -56,7 +56,10 @@ class Kind(Enum):
 
 
 class Spelling(NamedTuple):
-    """`marks` are the decimal marks with which the cell is a number. Its `digits` begin at the letter `start`."""
+    """How a cell spells a number.
+
+    `marks` are the decimal marks with which the cell is a number. Its `digits` begin at the letter `start`.
+    """
 
     marks: str
     start: int
@@ -69,7 +72,7 @@ class Spelling(NamedTuple):
     """Whether its flag could also be a unit, as in `85 p`."""
 
     def kept(self, mark: str) -> list[int]:
-        """The positions of the letters that make the number, without its sign."""
+        """Return the positions of the letters that make the number, without its sign."""
         signs = "0123456789eE+-" + ("." if self.is_stored else mark)
         return [at for at, letter in enumerate(self.digits, self.start) if letter in signs]
 
@@ -104,7 +107,7 @@ def spelling_of(cell: str, *, has_footnotes: bool = False) -> Spelling | None:
 
 
 def plain_number(cell: str, mark: str) -> str:
-    """The number of a cell as Python spells it."""
+    """Return the number of a cell as Python spells it."""
     spelling = spelling_of(cell, has_footnotes=True)
     if spelling is None:
         return str(TRUTHS[cell.strip().lower()])
@@ -113,7 +116,7 @@ def plain_number(cell: str, mark: str) -> str:
 
 
 def is_gap(cell: str) -> bool:
-    """A ditto mark and infinity stand for a value."""
+    """Return whether a cell marks a missing value. A ditto mark and infinity do not, as they stand for a value."""
     cell = cell.strip()
     return len(cell) <= LETTERS_MAX and bool(_GAP.fullmatch(cell)) and not re.search('["〃∞]', cell)
 

@@ -1,5 +1,8 @@
-"""Reads a whole table as levels of subtotals. Blocks begin where the last one ended, which chance hardly brings
-about. So this works where single sums prove too little: with short numbers, rounding and gaps."""
+"""Reads a whole table as levels of subtotals.
+
+Each block must begin where the last one ended, which rarely happens by chance. So this works where single sums prove
+too little: with short numbers, rounding and gaps.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ class Tree(NamedTuple):
 
 
 def tree_of(sums: RowSums, rows: Any) -> Tree:
-    """The best reading of the `rows`, with all heads below or all above."""
+    """Return the best reading of the `rows` as a tree, with all subtotals below their parts or all above."""
     if not 6 <= len(rows) <= TREE_ROWS_MAX:
         return Tree()
     amounts = [
@@ -59,13 +62,13 @@ def _latest_block(tree: Tree) -> tuple[int, list[int]]:
 
 
 def _may_hold_sums(values: Any) -> bool:
-    """Years and serial numbers do not."""
+    """Return whether a column varies enough to contain sums. Years and serial numbers do not."""
     steps = np.diff(values)
     return bool((steps > 0).any() and (steps < 0).any() and values.max() > 1.5 * values.min())
 
 
 def _readings(sums: RowSums, rows: list[int]) -> list[Tree]:
-    """A beam search: each row is either data, or the sum of the latest roots."""
+    """Return the best trees from a beam search, in which each row is data or the sum of the latest roots."""
     cells = np.where(sums.gaps, np.nan, sums.columns)
     trees = [Tree(roots=((0, rows[0]),))]
     for count, row in enumerate(rows[1:]):

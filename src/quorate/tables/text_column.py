@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 
 
 class TextColumn:
-    """Cell `at` is the UTF-8 in `data[offsets[at] : offsets[at + 1]]`."""
+    """A column of texts. Cell `at` is the UTF-8 in `data[offsets[at] : offsets[at + 1]]`."""
 
     def __init__(self, array: Any) -> None:
         self.array = array
@@ -34,13 +34,13 @@ class TextColumn:
         return iter(self.array.to_pylist())
 
     def take(self, rows: Any) -> TextColumn:
-        """`rows` must ascend."""
+        """Return the cells at the indexes `rows`, which must ascend."""
         if len(rows) and rows[-1] - rows[0] == len(rows) - 1:
             return TextColumn(self.array.slice(rows[0], len(rows)))
         return TextColumn(self.array.take(arrow_of(rows)))
 
     def matches(self, pattern: str) -> Any:
-        """For each cell, whether it contains the pattern, in the syntax of RE2."""
+        """Return for each cell whether it contains the pattern, in the syntax of RE2."""
         return numpy_of(pc.match_substring_regex(self.array, pattern), bool)
 
     def equals(self, at: int) -> Any:
@@ -57,17 +57,17 @@ class TextColumn:
         return is_empty | numpy_of(pc.utf8_is_space(self.array), bool)
 
     def joined(self) -> TextColumn:
-        """All cells as one, which is faster to search."""
+        """Return all cells as one, which is faster to search."""
         return column_from(self.data, np.array([0, len(self.data)]))
 
     def split(self, sign: str) -> list[TextColumn]:
-        """Each cell must have the sign equally often."""
+        """Split the cells at `sign` into several columns. Each cell must have the sign equally often."""
         pieces = TextColumn(pc.split_pattern(self.array, sign).flatten())
         count = len(pieces) // len(self)
         return [pieces.take(np.arange(at, len(pieces), count)) for at in range(count)]
 
     def distinct(self) -> tuple[TextColumn, Any]:
-        """The different cells in the order in which they appear, and for each cell its index among them."""
+        """Return the different cells in the order in which they appear, and for each cell its index among them."""
         coded = self.array.dictionary_encode()
         return TextColumn(coded.dictionary), numpy_of(coded.indices, np.int32)
 
@@ -75,7 +75,7 @@ class TextColumn:
         return numpy_of(self.array.cast(pa.int64()), np.int64)
 
     def floats(self) -> Any:
-        """Raises ValueError unless each cell is a plain number."""
+        """Parse the cells as floats. Raises ValueError unless each cell is a plain number."""
         return numpy_of(self.array.cast(pa.float64()), np.float64)
 
 
@@ -94,7 +94,7 @@ def arrow_of(indexes: Any) -> Any:
 
 
 def numpy_of(array: Any, dtype: Any) -> Any:
-    """The values under nulls are arbitrary."""
+    """Convert a pyarrow array to numpy through its buffer. The values under nulls are arbitrary."""
     if dtype is bool:
         array = array.cast(pa.uint8())
     return np.frombuffer(array.buffers()[1] or b"", dtype, array.offset + len(array))[array.offset :]

@@ -44,6 +44,7 @@ def numbers_of(cells: TextColumn, name: str, options: ReadingOptions, is_point_u
 
 
 def proved_marks(cells: TextColumn) -> set[str]:
+    """Return the decimal marks that some cell shows unambiguously."""
     return set(_Shapes(cells).proofs)
 
 
@@ -60,7 +61,7 @@ def _with_points(data: Any) -> Any:
 
 
 def _bare_numbers(cells: TextColumn, decimal: str) -> Numbers | None:
-    """Digits with a minus and a mark that is known need no look at their shapes."""
+    """Convert a column of only digits, minus signs and a known mark without finding its shapes, or return None."""
     data = cells.data
     if not data.size or data.min() < ord(",") or data.max() > ord("9"):
         return None
@@ -102,7 +103,7 @@ class _Shapes:
         self._drop_series_number()
 
     def _drop_series_number(self) -> None:
-        """Offices put a code such as 004711002 above the values of a series. It is text."""
+        """Treat a code such as 004711002 as text. Statistics offices put one above the values of a series."""
         padded = [code for code, one in self._spellings.items() if re.match("0[0-9]", one.digits)]
         if len(padded) != 1 or self._counts[padded[0]] > 1 or not self._first(padded[0]) < 3 < len(self._cells):
             return
@@ -181,7 +182,7 @@ class _Shapes:
         )
 
     def _is_surely_grouped(self, unclear: list[int]) -> bool:
-        """Many cells like 980 and many like 1,250, but none like 1250 or 1,25."""
+        """Return whether the mark groups thousands: many cells are like 980 and 1,250, but none like 1250 or 1,25."""
         bare = [(len(one.digits), self._counts[code]) for code, one in self._spellings.items() if one.digits.isdigit()]
         signs = {self._spellings[code].digits[-4] for code in unclear}
         hundreds = sum(count for length, count in bare if length == 3)
@@ -193,18 +194,24 @@ class _Shapes:
         return bool(self._cells.take(np.flatnonzero(np.isin(self._codes, codes))).matches(r"[.,]\d\d0").any())
 
     def _is_proof_a_slip(self, mark: str, unclear: list[int]) -> bool:
-        """One 1.25 among many like 2.400 and 980 may be a slip of the hand."""
+        """Return whether the cells that prove `mark` may be typos, such as one 1.25 among many like 2.400 and 980."""
         proofs = sum(self._counts[code] for code, one in self._spellings.items() if one.marks == mark)
         marked = [code for code in unclear if mark in self._spellings[code].digits]
         return bool(self._counts[marked].sum() > 4 * proofs) and self._looks_grouped(marked)
 
     def _looks_grouped(self, unclear: list[int]) -> bool:
-        """A program that writes 980 without decimals does not write 1.250 for 1.25, nor three places in all others."""
+        """Return whether the ambiguous mark seems to group thousands.
+
+        A program that writes 980 without decimals does not write 1.250 for 1.25, nor three places in all other cells.
+        """
         bare = {len(one.digits) for one in self._spellings.values() if one.digits.isdigit() and one.digits != "0"}
         return bool(bare) and ((3 in bare and not self.proofs) or self._has_last_zero(unclear))
 
     def _mixed_units(self, floats: Any) -> Doubt | None:
-        """Accountants put the currency on some rows only, but 0.5 beside 50% is unclear."""
+        """Return a doubt if the cells have different units.
+
+        Accountants put the currency on some rows only, but 0.5 beside 50% is unclear.
+        """
         units = {one.unit: code for code, one in reversed(self._spellings.items())}
         bare = [code for code, one in self._spellings.items() if not one.unit]
         if units.keys().isdisjoint("%‰％") or not floats[np.isin(self._codes, bare)].any():

@@ -76,7 +76,10 @@ _AT_AN_END = rf"^\PL*(?:[a-zà-ž]+ )?(?:{_WORDS})(?:$|\PL)|[^統主會会設](?
 
 
 class Categories(NamedTuple):
-    """`codes` numbers the label of each row. The masks over the labels say how surely one contains others."""
+    """The distinct labels of a column.
+
+    `codes` numbers the label of each row. The masks over the labels say how surely one contains others.
+    """
 
     codes: Any
     certain: Any
@@ -117,19 +120,19 @@ class Labels(NamedTuple):
 
 
 def derived(column: TextColumn) -> Any:
-    """A mask of the rows that, below a total, are calculated from it."""
+    """Return a mask of the rows that, below a total, are calculated from it."""
     return column.matches(f"(?i)(?:^|{_NO_LETTER})(?:{_DERIVED}|{_OF_WHICH}|{_ANY})(?:$|{_NO_LETTER})")
 
 
 def may_name_totals(column: TextColumn) -> bool:
-    """A fast test that spares most columns a closer look."""
+    """Return whether the column may have a word for a total. This fast test spares most columns a closer look."""
     if column.data.size <= len(column) and ord("T") in column.data:
         return True
     return bool(column.joined().matches(rf"(?i){_WORDS}|계|00\+")[0])
 
 
 def above_of_which(column: TextColumn) -> Any:
-    """The rows that announce their parts, and those above a row that calls itself a part."""
+    """Return the rows that announce their parts, and those above a row that calls itself a part."""
     if not column.joined().matches(f"(?i){_OF_WHICH}")[0]:
         return []
     is_part = column.matches(f"(?i)(?:^{_NO_LETTER}*|[,:;(-] ?)(?:{_OF_WHICH})(?:$|[ :,])")
@@ -139,7 +142,10 @@ def above_of_which(column: TextColumn) -> Any:
 
 
 def area_levels(names: TextColumn) -> Any:
-    """For a column that tells the kind of each area: the wider the kind, the higher its number. Else 0."""
+    """Return the level of each kind of area, such as county or state: the wider, the higher.
+
+    All levels are 0 unless the column mostly names such kinds.
+    """
     levels = np.zeros(len(names), int)
     for level, words in enumerate(_AREAS if len(names) < 12 else (), 1):
         levels[names.matches(f"(?i)^(?:{words})$")] = level
@@ -159,14 +165,14 @@ def labels_of(columns: Mapping[int, TextColumn]) -> Iterator[Labels]:
 
 
 def dimensions(column: TextColumn) -> list[TextColumn]:
-    """Eurostat joins the codes of a row in one cell: `A,TOTAL,F,DE`."""
+    """Split a column into several if its cells join codes, as Eurostat's `A,TOTAL,F,DE` does."""
     commas = column[0].count(",") if column[0][:1].isalpha() else 0
     is_joined = 0 < commas < DIMENSIONS_MAX and column.matches(rf"^[\w-]+(?:,[\w-]+){{{commas}}} ?$").all()
     return column.split(",") if is_joined else [column]
 
 
 def _matches(names: TextColumn, among: Any, pattern: str) -> Any:
-    """Searches only the cells in the mask `among`."""
+    """Return a mask of the cells that match, ignoring case. Only those in the mask `among` are searched."""
     found = among.copy()
     found[among] = names.take(np.flatnonzero(among)).matches(f"(?i){pattern}")
     return found

@@ -28,7 +28,10 @@ CERTAIN_DIGITS = 15
 
 
 class Totals(NamedTuple):
-    """Indexes of rows. `namesakes` have the label of a total, but numbers that are too small for one."""
+    """The indexes of the rows that are or may be totals, by kind.
+
+    `namesakes` have the label of a total, but numbers that are too small for one.
+    """
 
     sure: Sequence[int] = ()
     """The file states that these are totals."""
@@ -92,7 +95,7 @@ def _find_breakdown(sums: RowSums, is_total: Any, has_number: Any) -> list[int]:
 
 
 def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubtful: Any, has_number: Any) -> list[int]:
-    """Adds to `sure` and `doubtful` what only arithmetic shows. Returns the nested rows."""
+    """Add the totals that only arithmetic shows to `sure` and `doubtful`, and return the nested rows."""
     if len(lone := np.flatnonzero(doubtful & ~sure)) == 1 and not (sure | doubtful).all():
         # a weak label does not weaken the arithmetic
         sure[lone] = sums.digits(int(lone[0]), np.flatnonzero(~(sure | doubtful))) >= CERTAIN_DIGITS
@@ -124,13 +127,13 @@ def _adds_up_between_gaps(
 
 
 def _explaining(sums: RowSums, totals: Any, rows: Any) -> list[int]:
-    """The subtotals without which the rows give their one total, as in a pivot table."""
+    """Return the subtotals without which the rows add up to their one total, as in a pivot table."""
     found = sums.subtotals(rows, digits_min=0) if len(totals) == 1 else []
     return found if found and sums.digits(totals[0], np.setdiff1d(rows, found)) else []
 
 
 def _grouped(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> tuple[list[int], list[int]]:
-    """The rows of each label that is the sum of the others, and those of one that the others hold several times."""
+    """Return the rows of each label that is the sum of the others, and of one that they contain several times."""
     rows: list[int] = []
     for _ in range(LEVELS_MAX):
         group = summing_group(sums, keys, left, has_number)
@@ -144,7 +147,7 @@ def _grouped(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: A
 
 
 def _second_breakdowns(sums: RowSums, is_total: Any) -> list[int]:
-    """Below each of several totals, a few rows may split it in another way than the rest: town and country."""
+    """Return the few rows below each of several totals that split it in a second way, such as town and country."""
     totals = np.flatnonzero(is_total)
     if not 1 < len(totals) <= SAMPLE_ROWS:
         return []
@@ -157,7 +160,7 @@ def _second_breakdowns(sums: RowSums, is_total: Any) -> list[int]:
 
 
 def _unnamed(sums: RowSums, left: Any) -> list[int]:
-    """The totals that only arithmetic shows, level by level."""
+    """Find the totals that only arithmetic shows, level by level."""
     unnamed: list[int] = []
     for _ in range(LEVELS_MAX):
         rows = np.flatnonzero(left)
@@ -170,7 +173,7 @@ def _unnamed(sums: RowSums, left: Any) -> list[int]:
 
 
 def _below_total(sums: RowSums, sure: Any, has_number: Any, keys: Sequence[TextColumn]) -> tuple[Any, Any]:
-    """Masks of the last rows that are not in the total: those calculated from it, such as a tax, and the others."""
+    """Return masks of the last rows outside the total: those calculated from it, such as a tax, and the others."""
     calculated, below = np.zeros((2, sums.height), bool)
     if sure.any() and len(rows := _outside_total(sums, sure, has_number)):
         below[rows] = True

@@ -27,8 +27,11 @@ MARKED = rb'<c\1 t="inlineStr"><is><t>uncalculated-formula</t></is></c>'
 
 
 def with_marked_formulas(data: bytes) -> bytes:
-    """Programs that write xlsx do not calculate. They store nothing for a formula, or 0 for all of them, and ask for a
-    calculation on loading. Such a cell becomes text, so that it passes neither as a gap nor as a number."""
+    """Return the workbook with uncalculated formulas as text, so that they pass neither as gaps nor as numbers.
+
+    Programs that write xlsx do not calculate. They store nothing for a formula, or 0 for all of them, and ask for a
+    calculation on loading.
+    """
     if not data.startswith(b"PK"):
         return data
     archive = zipfile.ZipFile(io.BytesIO(data))
@@ -51,7 +54,7 @@ def with_marked_formulas(data: bytes) -> bytes:
 
 
 def chosen_sheet(book: Any, names: list[str], wanted: str) -> Any:
-    """Unless one is named, the first visible sheet with numbers: many workbooks begin with a cover."""
+    """Return the `wanted` sheet, or by default the first visible one with numbers, since many begin with a cover."""
     if wanted:
         known = {str(number): name for number, name in enumerate(names, 1)}
         known |= {name.strip().casefold(): name for name in names}
@@ -85,7 +88,10 @@ def list_names(sheet: Any) -> list[str]:
 
 
 def write_facts(data: bytes, book: Any, chosen: str, others: list[str]) -> None:
-    """Write one line at a time, because another sheet may be too large for this process."""
+    """Write the sheet's facts and the other sheets' column names as lines of JSON.
+
+    Each line is flushed at once, because another sheet may be too large for this process.
+    """
     facts = None
     if data.startswith(b"PK") and "xl/workbook.xml" in (archive := zipfile.ZipFile(io.BytesIO(data))).namelist():
         # Importing the package would load numpy under the limit.

@@ -160,7 +160,10 @@ def _too_wide(name: str, memory_bytes: int) -> TooLarge:
 
 
 def _unpacked_bytes(data: bytes, name: str) -> int:
-    """An archive that understates its size gets too little memory."""
+    """Return the unpacked size that a workbook states, or an estimate if it is no archive.
+
+    The memory limit follows from it, so an archive that understates its size gets too little memory.
+    """
     if not data.startswith(b"PK"):
         return 2 * len(data)
     try:

@@ -23,8 +23,10 @@ from quorate.scripts.job_files import Named, listed, placed
 
 
 class DataSource:
-    """The files of one data set, which must still have their size and modification time. `origin` names them in
-    messages, and `left_out` has what was found beside them."""
+    """Reads and seals the files of one data set, which must keep their size and modification time.
+
+    `origin` names them in messages, and `left_out` lists the files beside them that were excluded.
+    """
 
     def __init__(self, found: Sequence[LocalFile], origin: str, left_out: Sequence[str] = ()) -> None:
         self.origin = origin
@@ -49,19 +51,19 @@ class DataSource:
         return plaintext
 
     def fingerprint(self) -> Digest:
-        """Stands for the content, once all chunks are noted. It never leaves the client."""
+        """Return a digest of the content, once all chunks are noted. It never leaves the client."""
         self.require_unchanged()
         return digest("data content", *(self._digests[number] for number in range(self.chunks)))
 
     def sealed(self, cipher: DataCipher, number: int) -> bytes:
-        """Raises UnreadableFile if the chunk has changed since it was noted."""
+        """Read and seal a chunk. Raises UnreadableFile if it has changed since it was noted."""
         plaintext = self._read(number)
         if blob_digest(plaintext) != self._digests[number]:
             raise _changed(self.origin)
         return cipher.seal_chunk(number, plaintext)
 
     def require_unchanged(self) -> None:
-        """Raises UnreadableFile if a file has another size or modification time than at first."""
+        """Raise UnreadableFile if a file has another size or modification time than at first."""
         for file in self._found:
             if _size_and_time(file.source) != (file.size_bytes, file.modified_ns):
                 raise _changed(file.source)

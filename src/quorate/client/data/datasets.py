@@ -56,8 +56,11 @@ class DataView(msgspec.Struct, frozen=True):
 
 
 class AddedData(DataView, frozen=True):
-    """`replaced` says that the name stood for another set before. `left_out` has the files of keys and the folders of
-    tools that a folder had."""
+    """A data set that was just added.
+
+    `replaced` says that the name stood for another set before. `left_out` lists the key files and tool folders that
+    were excluded.
+    """
 
     sent_bytes: int
     replaced: bool
@@ -80,7 +83,7 @@ class DataSets:
             return (await self._add(source, name, fresh, progress))[1]
 
     async def add_in_turn(self, source: DataSource, name: str, progress: DataProgress | None) -> DataSet:
-        """Like `add`, but waits while another job sends a set of this name, and then finds it at the node."""
+        """Add a data set like `add`, but first wait while another process sends a set of this name."""
         with contextlib.ExitStack() as held:
             while True:
                 try:
@@ -95,7 +98,7 @@ class DataSets:
     async def _add(
         self, source: DataSource, name: str, fresh: bool, progress: DataProgress | None
     ) -> tuple[DataKeys, AddedData]:
-        """The caller holds the lock of the name."""
+        """Seal and upload a data set, and save its keys. The caller must hold the lock of the name."""
         before = None
         with contextlib.suppress(UnknownData, WrongKey):
             before = self._keyring.data(name)
@@ -137,7 +140,10 @@ class DataSets:
         return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin)
 
     async def _send(self, source: DataSource, data: DataSet, is_new: bool, progress: DataProgress | None) -> int:
-        """Return how many bytes were sent. The node cannot have any chunk of a set whose key `is_new`."""
+        """Send the chunks that the node lacks, and return how many bytes were sent.
+
+        The node cannot have any chunk of a set whose key `is_new`.
+        """
         cipher = DataCipher(data.key, source.size_bytes)
         public = _public(data)
 
@@ -151,7 +157,7 @@ class DataSets:
         return sum(await _for_each_chunk(source, send, "sending", progress))
 
     async def take(self, grant: str, name: str) -> DataView:
-        """Gives a granted set a name here. Nothing is copied: jobs read the chunks of its owner."""
+        """Give a granted set a name here. Nothing is copied: jobs read the chunks of its owner."""
         require_grant_id(grant)
         with self._alone(name):
             if name in self._keyring.data_names():
@@ -178,7 +184,7 @@ class DataSets:
             self._keyring.drop_data(name)
 
     def _label(self, name: str) -> Digest:
-        """The secret key is part of it, so that the node cannot guess the name."""
+        """Return the node's label for a set. It depends on the secret key, so the node cannot guess the name."""
         return digest("data label", self._identity.to_bytes(), name.encode())
 
     @contextlib.contextmanager
@@ -199,7 +205,7 @@ class DataSets:
 
 
 def blocks_at_node(api: ApiClient, data: tuple[DataSet, ...]) -> BlockSource:
-    """Lets a guest on this machine read data sets from the user's node."""
+    """Return a block source through which a guest on this machine reads data sets from the user's node."""
     sets = [(_public(one), DataCipher(one.key, one.size_bytes)) for one in data]
 
     async def block(place: int, number: int) -> bytes:
@@ -237,7 +243,7 @@ async def _for_each_chunk(
 
 
 def _name_for(origin: Path) -> str:
-    """`trips` for trips.csv."""
+    """Derive the name of a data set from its path: `trips` for trips.csv."""
     whole = Path(os.path.abspath(origin))
     return re.sub(r"[^\w.-]+", "-", whole.name if whole.is_dir() else whole.stem).strip(".-")
 

@@ -51,7 +51,10 @@ _PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PRO
 
 
 class NativeJob:
-    """`files` are those of the user. The job may import `modules` although no source names them."""
+    """Packs one job for the runtime native.
+
+    `files` are those of the user. The job may import `modules` although no source names them.
+    """
 
     def __init__(
         self, request: RunRequest, steps: Sequence[JobStep], files: Sequence[RunFile], modules: Sequence[str]
@@ -62,7 +65,10 @@ class NativeJob:
         self._modules = modules
 
     def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
-        """The packing has one program for each of `makers`. Raises a UserError, or a WorldError if an index fails."""
+        """Return the job's packing, with one program for each of `makers`.
+
+        Raises a UserError, or a WorldError if an index fails.
+        """
         needs, shell_text = self._needs()
         locked = (self._request.lock_packages or lock_packages)(needs, note)
         for line in locked.warnings:
@@ -119,7 +125,7 @@ class NativeJob:
         return packing._replace(choices=choices, files=(*packing.files, starter))
 
     def _needs(self) -> tuple[JobNeeds, str]:
-        """Also returns the text of the shell scripts and Makefiles."""
+        """Return what the job needs installed, and the text of its shell scripts and Makefiles."""
         first = self._steps[0]
         sources = {path: content for step in self._steps for path, content in step.files.items()}
         notebooks = {step.path: sources[step.path] for step in self._steps if is_command_notebook(step.kind)}

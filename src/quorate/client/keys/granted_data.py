@@ -19,7 +19,7 @@ _WRAP_BYTES = WRAP_OVERHEAD + KEY_BYTES
 
 
 def wrapped_data(data: DataSet, parties: Parties, recipient: NodeId, public: bytes, draw: RandomBytes) -> bytes:
-    """A wrap of a fresh key, and the description of the set sealed with that key like a chunk."""
+    """Return a fresh key wrapped for `recipient`, followed by the set's description sealed with that key."""
     info = _info(parties.network, use_of(chunk_list(data)).digest, parties.requester, recipient, public)
     fresh = draw(KEY_BYTES)
     wrapped = wrap(public, fresh, info) + DataCipher(fresh, 0).seal_chunk(0, msgspec.msgpack.encode(data))
@@ -32,7 +32,10 @@ def wrapped_data(data: DataSet, parties: Parties, recipient: NodeId, public: byt
 
 
 def opened_data(order: GrantOrder, name: str, identity: Identity) -> DataSet:
-    """Raises unless the owner has signed exactly this set, in the grant whose id begins with `name`."""
+    """Verify a grant and return its data set.
+
+    Raises unless the owner has signed exactly this set, in the grant whose id begins with `name`.
+    """
     grant = order.grant
     key = grant_key(identity)
     named = value_digest(order.grant)

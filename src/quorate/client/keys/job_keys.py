@@ -29,7 +29,7 @@ RECENT_MAX = 4_096
 
 
 class KeyFinder:
-    """It remembers the keys of the newest jobs that this client has submitted, so that they need no question."""
+    """Finds the keys of jobs. It caches those of this client's newest jobs, to save a request to the node."""
 
     def __init__(self, identity: Identity, keyring: Keyring, api: ApiClient) -> None:
         self._identity = identity
@@ -39,18 +39,21 @@ class KeyFinder:
         self._proved: FIFOCache[JobId, None] = FIFOCache(RECENT_MAX)
 
     def remember(self, fresh: Iterable[tuple[JobId, JobKeys | None]]) -> None:
-        """Not for a job that `is_proved`."""
+        """Cache the keys of jobs that were just submitted. Do not pass a job that demands a proof (`is_proved`)."""
         self._recent.update(fresh)
 
     async def of(self, job: JobId) -> JobKeys:
-        """The keys of a job that must be private."""
+        """Return the keys of a private job. Raises MissingKey for a public one."""
         if (keys := await self.unless_public(job)) is None:
             raise MissingKey("a public job has no keys, because its input and result are not encrypted", field="job")
         return keys
 
     async def unless_public(self, job: JobId) -> JobKeys | None:
-        """The job itself says whether it is public. Otherwise a node could pass off any bytes as its result. Raises
-        MissingKey, or WrongKey for a damaged file."""
+        """Return the keys of a job, or None if it is public.
+
+        That is read from the job itself, because otherwise a node could pass off any bytes as its result. Raises
+        MissingKey, or WrongKey for a damaged file.
+        """
         if job in self._recent:
             return self._recent[job]
         if known := self.keyring.old_keys(job):
@@ -75,13 +78,19 @@ class KeyFinder:
         return found
 
     def is_proved(self, job: JobId) -> bool:
-        """Whether the job demands a proof of its run. Ask right after `unless_public`, which has read it. A node that
-        could name a weaker method would get past the check."""
+        """Return whether the job demands a proof of its run.
+
+        Call it right after `unless_public`, which has read the job. The node is not asked, because it could name a
+        weaker method to get past the check.
+        """
         return job in self._proved
 
     async def can_wrap(self, job: JobId) -> bool:
-        """Shares are wrapped only where they were dealt. Only that machine knows whether a draw is the second. With
-        several owners, the proposer's key alone would spoil the job."""
+        """Return whether this client can wrap the job's input key by itself.
+
+        Shares are wrapped only on the machine that dealt them, because only it can detect a second draw. With several
+        owners, the proposer's key alone would spoil the job.
+        """
         try:
             keys = await self.of(job)
             if keys.job.parts:
@@ -119,7 +128,7 @@ def grantee_of(identity: Identity, network: Digest) -> Grantee:
 
 
 def wrapped_for(keys: JobKeys, recipient: NodeId, public: bytes) -> bytes:
-    """What a grant holds. It opens and checks result and log, but not the input."""
+    """Wrap a job's keys for a grant. They open and check the result and the log, but not the input."""
     return wrap(public, keys.result_seed + keys.out_key, grant_info(keys.job, recipient, public))
 
 

@@ -88,7 +88,7 @@ class JobKeyFile(Value, frozen=True, tag="job_keys"):
 
 
 def pseudonym_folder(purpose: str) -> str:
-    """The folder of a pseudonym under QUORATE_HOME."""
+    """Return the folder of a pseudonym under QUORATE_HOME."""
     if not re.fullmatch(r"[a-z0-9][a-z0-9_-]{0,47}", purpose):
         limit = "1 to 48 of a-z, 0-9, `_` or `-`"
         raise InvalidField(
@@ -101,14 +101,14 @@ def pseudonym_folder(purpose: str) -> str:
 
 
 def owner_folder(folder: Path) -> Path:
-    """The folder of the user to whom a pseudonym, a ticket or a note belongs. For a user, its own."""
+    """Return the folder of the user who owns a pseudonym, a ticket or a note. A user's folder is returned as is."""
     while folder.parent.name in (PSEUDONYMS, "tickets", "notes") and (folder.parents[1] / "identity.key").exists():
         folder = folder.parents[1]
     return folder
 
 
 def keyring_of(home: Path, user: str = USER) -> Keyring:
-    """The keys in the folder `user`. The usual user stands for the pseudonym that QUORATE_AS names, if any."""
+    """Return the keyring in the folder `user`. For the default user, QUORATE_AS may select a pseudonym instead."""
     if user != USER or not (purpose := os.environ.get(AS_VARIABLE)):
         return Keyring(home / user)
     return pseudonym_keyring(home, purpose)
@@ -124,8 +124,10 @@ def pseudonym_keyring(home: Path, purpose: str) -> Keyring:
 
 
 class DataKeys(msgspec.Struct, frozen=True):
-    """A data set as its owner knows it. `fingerprint` stands for the only content that its key may seal. `source` is
-    where it was read."""
+    """A data set as its owner knows it.
+
+    `fingerprint` identifies the only content that its key may seal. `source` is where it was read.
+    """
 
     data: DataSet
     fingerprint: Hash
@@ -152,8 +154,11 @@ class KeptPlan(msgspec.Struct, frozen=True):
 
 
 class KeptModel(msgspec.Struct, frozen=True):
-    """`tensors` are the input of a job that this client will run again. They give way to the digest of the output that
-    has `passed`."""
+    """The client's record of a model job.
+
+    `tensors` are the input of a job that this client will run again. After the check, `passed`, the digest of the
+    confirmed output, replaces them.
+    """
 
     terms: ModelTerms
     digest: Digest
@@ -174,13 +179,13 @@ _Kept = TypeVar("_Kept", KeptModel, KeptPlan, KeptPlaces)
 
 
 class Keyring:
-    """The folder `client` under QUORATE_HOME."""
+    """Reads and writes a user's keys and job records, by default in the folder `client` under QUORATE_HOME."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     def identity(self) -> Identity:
-        """The user's identity. Raises MissingKey if this folder has none."""
+        """Return the user's identity. Raises MissingKey if this folder has none."""
         return Identity.from_bytes(read_secret(self._folder / "identity.key"))
 
     @property
@@ -188,13 +193,13 @@ class Keyring:
         return self._folder
 
     def begin(self, identity: Identity, vault: Vault) -> None:
-        """Writes the keys of a new folder. A vault that an interrupted try has left stays."""
+        """Write the keys of a new folder. A vault that an interrupted attempt has left is kept."""
         if not self.vault_files():
             write_secret(self._folder / "vault.key", vault.to_bytes())
         write_secret(self._folder / "identity.key", identity.to_bytes())
 
     def vault_files(self) -> dict[int, Path]:
-        """By their numbers, the newest first."""
+        """Return the paths of the vaults by their numbers, the newest first."""
         names = os.listdir(self._folder) if self._folder.is_dir() else ()
         numbered = ((int(found[1] or 1), self._folder / found[0]) for found in map(_VAULT.fullmatch, names) if found)
         return dict(sorted(numbered, reverse=True))
@@ -203,7 +208,7 @@ class Keyring:
         return (Vault.from_bytes(read_secret(path), str(path)) for path in self.vault_files().values())
 
     def vault(self, draw: RandomBytes) -> Vault:
-        """The vault that seals new jobs. A folder that has none gets one."""
+        """Return the vault that seals new jobs, and create it if the folder has none."""
         if newest := next(self.vaults(), None):
             return newest
         with contextlib.suppress(PolicyRefused):  # another process was faster
@@ -212,11 +217,11 @@ class Keyring:
         return next(self.vaults())
 
     def rotate(self, draw: RandomBytes) -> Path:
-        """Begins a new vault, and returns its file. The older ones still open their jobs."""
+        """Create a new vault, and return its file. The older ones still open their jobs."""
         return self._add_vault(Vault.generate(draw))
 
     def add_vaults(self, vaults: Iterable[Vault]) -> None:
-        """Adds those that the folder lacks, in this order."""
+        """Add the vaults that the folder lacks, in the given order."""
         known = {vault.to_bytes() for vault in self.vaults()}
         for vault in vaults:
             if vault.to_bytes() not in known:
@@ -228,7 +233,7 @@ class Keyring:
         return path
 
     def old_keys(self, job: JobId) -> JobKeys | None:
-        """The keys in the job's own file, if it has one. Raises WrongKey if that is damaged or of another job."""
+        """Return the keys in the job's own file, or None. Raises WrongKey if it is damaged or of another job."""
         path = self._folder / "jobs" / f"{job.hex()}.key"
         try:
             file = decode(read_secret(path), JobKeyFile)
@@ -244,7 +249,10 @@ class Keyring:
         return keys
 
     def note_contract(self, contract: Digest, name: str = "") -> None:
-        """The contract is on the ledger by now. So a failure must not keep its id from the user."""
+        """Record a contract's id and name, and ignore a failure to write them.
+
+        The contract is already on the ledger, so an error must not keep its id from the user.
+        """
         with contextlib.suppress(WorldError, PolicyRefused):
             write_secret(self._folder / "contracts" / contract.hex(), contract)
             if name:
@@ -282,7 +290,7 @@ class Keyring:
         write_secret(self._folder / "legs" / job.hex(), earlier.encode())
 
     def earlier_legs(self, job: JobId) -> list[str]:
-        """The stopped jobs that `job` continues, the oldest first."""
+        """Return the stopped jobs that `job` continues, the oldest first."""
         legs = [job.hex()]
         while (path := self._folder / "legs" / legs[0]).exists():
             legs.insert(0, read_secret(path).decode())
@@ -308,7 +316,10 @@ class Keyring:
         return self._kept("models", job, KeptModel)
 
     def save_places(self, job: JobId, kept: KeptPlaces) -> None:
-        """Raises PolicyRefused for a second draw of the job: in it, a member could get a second share."""
+        """Save the members that were drawn for a job.
+
+        Raises PolicyRefused for a different, second draw, in which a member could get a second share.
+        """
         try:
             write_secret(self._folder / "places" / job.hex(), msgspec.msgpack.encode(kept))
         except PolicyRefused:
@@ -323,7 +334,7 @@ class Keyring:
         return self._kept("places", job, KeptPlaces)
 
     def operators(self, job: JobId) -> tuple[str, ...]:
-        """The operators of `places`. Empty for a job that has none."""
+        """Return the operators that were drawn for a job on shares, or () if none are saved."""
         try:
             return self.places(job).operators
         except MissingKey:
@@ -342,12 +353,12 @@ class Keyring:
         return self._paper_path(proposal, step).exists()
 
     def paper(self, proposal: Digest, step: str) -> bytes:
-        """Empty if the step has not been taken."""
+        """Return what was saved for this step of a proposal, or empty bytes if the step has not been taken."""
         path = self._paper_path(proposal, step)
         return read_secret(path, KEPT_BYTES_MAX) if path.exists() else b""
 
     def keep_paper(self, proposal: Digest, step: str, data: bytes) -> bytes:
-        """Returns what holds: `data`, or what an earlier or a faster process has kept."""
+        """Save `data` for a step of a proposal unless another process already has, and return what is saved."""
         with contextlib.suppress(PolicyRefused):
             write_secret(self._paper_path(proposal, step), data, KEPT_BYTES_MAX)
         return read_secret(self._paper_path(proposal, step), KEPT_BYTES_MAX)
@@ -364,6 +375,7 @@ class Keyring:
         return Keyring(folder) if is_name(purpose) and (folder / "identity.key").exists() else None
 
     def shun(self, operator: str, job: JobId) -> None:
+        """Record that `operator` gave a wrong share in `job`."""
         if is_name(operator):
             with contextlib.suppress(PolicyRefused):  # it is shunned already
                 write_secret(self._folder / "shunned" / operator, f"{job.hex()}\n".encode())
@@ -372,20 +384,24 @@ class Keyring:
         return {path.name for path in (self._folder / "shunned").glob("*") if is_name(path.name)}
 
     def drop(self, job: JobId) -> None:
-        """Deletes the files of a job that was refused before anyone took it."""
+        """Delete the files of a job that was refused before anyone took it."""
         for folder in ("names", "origins", "legs", "plans", "models", "splits"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:
-        """Locks `key`, so that no other process of this user submits under it. The lock ends when it is released or
-        this process dies. Raises WorldError while another process holds it."""
+        """Lock `key`, so that no other process of this user submits under it.
+
+        The lock ends when it is released or this process dies. Raises WorldError while another process holds it.
+        """
         folder = self._folder / "locks"
         make_private_folder(folder)
         return ProcessLock(folder / self._reference(key).stem)
 
     def submitted(self, key: str, fingerprint: Digest) -> JobId | None:
-        """The job that was submitted under `key`; None if there is none. Raises IdempotencyConflict if `key` was used
-        for another draft (R14)."""
+        """Return the job that was submitted under `key`, or None.
+
+        Raises IdempotencyConflict if `key` was used for another draft (R14).
+        """
         found = self._noted_under(key)
         if found and found.fingerprint != fingerprint:
             raise IdempotencyConflict(
@@ -396,7 +412,7 @@ class Keyring:
         return found.job if found else None
 
     def job_under(self, key: str) -> JobId | None:
-        """The job that was submitted under `key`, whatever its draft was."""
+        """Return the job that was submitted under `key`, whatever its draft was."""
         return found.job if (found := self._noted_under(key)) else None
 
     def _noted_under(self, key: str) -> Submitted | None:
@@ -411,7 +427,7 @@ class Keyring:
             ) from None
 
     def remember(self, key: str, job: JobId, fingerprint: Digest) -> None:
-        """Records that `key` stands for `job`. Raises IdempotencyConflict if another process took the key meanwhile."""
+        """Record that `key` stands for `job`. Raises IdempotencyConflict if another process took the key meanwhile."""
         try:
             write_secret(self._reference(key), encode(Submitted(job=job, fingerprint=fingerprint)))
         except PolicyRefused:
@@ -422,17 +438,20 @@ class Keyring:
             ) from None
 
     def forget(self, key: str) -> None:
-        """Frees a key whose job never reached a node. It may be used again."""
+        """Free a client key whose job never reached a node, so that it can be used again."""
         self._reference(key).unlink(missing_ok=True)
 
     def doubt(self, key: str, job: JobId) -> None:
-        """Frees a key whose job the node does not have. The job stays noted, because it may still be on its way."""
+        """Free a client key whose job the node does not have.
+
+        The job stays noted, because it may still be on its way.
+        """
         make_private_folder(folder := self._reference(key).with_suffix(".doubted"))
         self._reference(key).replace(folder / job.hex())
         sync_folder(folder)
 
     def doubted(self, key: str, fingerprint: Digest) -> list[JobId]:
-        """The jobs of this draft that `doubt` has noted."""
+        """Return the jobs of this draft that `doubt` has noted."""
         folder = self._reference(key).with_suffix(".doubted")
         found = (decode(read_secret(path), Submitted) for path in sorted(folder.glob("*")))
         return [one.job for one in found if one.fingerprint == fingerprint]
@@ -451,7 +470,7 @@ class Keyring:
         return sorted(path.stem for path in (self._folder / "data").glob("*.key") if _DATA_NAME.fullmatch(path.stem))
 
     def data(self, name: str) -> DataKeys:
-        """The data set of this name. Raises UnknownData, or WrongKey if its file is damaged."""
+        """Return the data set of this name. Raises UnknownData, or WrongKey if its file is damaged."""
         path = self._data_path(name)
         try:
             return msgspec.msgpack.decode(read_secret(path, DATA_KEYS_BYTES_MAX), type=DataKeys)

@@ -1,7 +1,7 @@
-"""Seals a draft into a job, and wraps the input key for the members of a verified draw (protocol messages 2 and 4, R2,
-R3).
+"""Seals a draft into a job, and wraps the input key for the members of a verified draw.
 
-The job's privacy tier does the sealing. `seal` takes its randomness from `draw`. It sends and saves nothing.
+These are protocol messages 2 and 4 (R2, R3). The job's privacy tier does the sealing. `seal` takes its randomness from
+`draw`. It sends and saves nothing.
 """
 
 from __future__ import annotations
@@ -35,8 +35,11 @@ class Parties(NamedTuple):
 
 
 def seal(draft: Draft, parties: Parties, now_ms: Millis, draw: RandomBytes, vault: Vault | None = None) -> SealedJob:
-    """Seals `draft` with new keys each time. Without a `vault`, only the returned keys can open it. Raises InvalidField
-    for a private draft that lacks one of the three protections, and for one that still has `local_files`."""
+    """Seal `draft` with new keys each time.
+
+    Without a `vault`, only the returned keys can open it. Raises InvalidField for a private draft that lacks one of the
+    three protections, and for one that still has `local_files`.
+    """
     draft.require_protections()
     if draft.local_files:
         said = f"{draft.local_files[0].path} is too large to be sealed with the job, and is in no data set yet"
@@ -50,7 +53,7 @@ def seal(draft: Draft, parties: Parties, now_ms: Millis, draw: RandomBytes, vaul
 
 
 def quoted_core(draft: Draft, parties: Parties, now_ms: Millis) -> JobCore:
-    """The job's core with zeros for keys and nonce. That is enough for a quote and reveals nothing about the input."""
+    """Return the job's core with zeros for keys and nonce. That suffices for a quote, and reveals no input."""
     return _core(draft, parties, now_ms, draft.tier.owner.blank_keys, bytes(KEY_BYTES))
 
 
@@ -93,7 +96,7 @@ def _core(draft: Draft, parties: Parties, now_ms: Millis, keys: CoreKeys, nonce:
 
 
 def _demands(draft: Draft) -> Demands:
-    """Unless the user names other code, a simulated enclave must run the code that this client has."""
+    """Return the job's demands. Unless the user names other code, a simulated enclave must run this client's."""
     if not draft.tier.simulated or draft.demands.enclave_code:
         return draft.demands
     from quorate.enclave.measurement import own_code
@@ -102,8 +105,11 @@ def _demands(draft: Draft) -> Demands:
 
 
 def wraps_of(job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
-    """The input key and salt of `job`, wrapped for each member of a verified draw. In a tier with an enclave, it is
-    wrapped for the key in the member's evidence, and not at all for a member without any."""
+    """Wrap the input key and salt of `job` for each member of a verified draw.
+
+    In a tier with an enclave, they are wrapped for the key in the member's evidence, and not at all for a member
+    without any.
+    """
     tier = tier_of(job.core)
     offers = drawn.offers
     if tier.enclave:

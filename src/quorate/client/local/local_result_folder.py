@@ -56,7 +56,10 @@ def remove_leftovers(destination: Path | None) -> None:
 
 
 def _choose_parent(destination: Path | None) -> Path:
-    """The user's own folder is touched only if the store of runtimes is on another file system."""
+    """Return where result folders are created: in the store of runtimes, if it is on the same file system.
+
+    Otherwise the user's own folder is used, if it is writable.
+    """
     store = NativeStore().folder.absolute()
     nearest = find_nearest_folder(destination)
     is_same_device = find_nearest_folder(store).stat().st_dev == nearest.stat().st_dev

@@ -1,5 +1,7 @@
-"""Runs a draft on this machine, as a provider would: the same task in the same jail. Nothing is sent, voted on or
-paid."""
+"""Runs a draft on this machine, as a provider would: the same task in the same jail.
+
+Nothing is sent, voted on or paid.
+"""
 
 from __future__ import annotations
 
@@ -61,8 +63,10 @@ class _RunEnds(NamedTuple):
 
 
 class RanHere(_RunEnds):
-    """How each element ended and what it logged, and the fuel of all. Programs unpack it into these three, so the
-    other attributes are no part of the tuple."""
+    """The result of a local run: how each element ended, what it logged, and the total fuel.
+
+    Programs unpack it into these three, so the other attributes are no part of the tuple.
+    """
 
     memory_peak_bytes = 0
     disk_peak_bytes = 0
@@ -75,12 +79,12 @@ class RanHere(_RunEnds):
 
 
 def run_here(draft: Draft, home: str | None = None) -> RanHere:
-    """`arun_here` without asyncio, and with the limits of this machine in place of those that the user left open."""
+    """Run a draft like `arun_here`, but blocking, and with this machine's limits for those that the user left open."""
     return run_blocking(arun_here(with_machine_limits(in_lane_here(draft)), home))
 
 
 def in_lane_here(draft: Draft) -> Draft:
-    """The draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
+    """Return the draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
     return run_blocking(_in_lane(draft)) if open_lanes(draft) else draft
 
 
@@ -138,9 +142,12 @@ async def arun_here(
     note: Callable[[str], None] = lambda line: None,
     destination: Path | PrivateFolder | None = None,
 ) -> RanHere:
-    """Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under
-    `home` keeps their chunks. `note` is told of slow steps, unless the draft has lanes, which have their own.
-    Large results wait on the file system of `destination`, which is the current folder by default."""
+    """Run a draft on this machine, and return how its elements ended.
+
+    Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under `home`
+    keeps their chunks. `note` is told of slow steps, unless the draft has lanes, which have their own. Large results
+    wait on the file system of `destination`, which is the current folder by default.
+    """
     draft = runnable_here(await _in_lane(draft))
     core = core_here(draft)
     kind = kind_of(draft.program)
@@ -190,14 +197,19 @@ def _with_data_sets(guest: Guest, home: str | None, stack: AsyncExitStack) -> Gu
 
 
 def _close_after_error(folder: LocalResultFolder | None, error_type: object, *_: object) -> None:
-    """A traceback would keep the folder alive. This is called once the engine has stopped writing to it."""
+    """Remove the result folder after an error, because the traceback would keep it alive.
+
+    This is called once the engine has stopped writing to it.
+    """
     if folder and error_type:
         folder.close()
 
 
 async def check_here(draft: Draft, engine: str, expected: bytes | None) -> tuple[RanHere, bool]:
-    """Calls a function, unless its own check confirms the `expected` output, and says whether it did. Raises a
-    UserError if this machine lacks the build that `engine` names."""
+    """Call a function unless its own check confirms `expected`; return the run and whether it was confirmed.
+
+    Raises a UserError if this machine lacks the build that `engine` names.
+    """
     core = core_here(draft)
     guest = guest_of(core, draft.input, (Module(draft.program.digest, draft.module),), {})._replace(engine=engine)
     task = msgspec.structs.replace(kind_of(draft.program).task(b"here", core, guest), expected=expected)
@@ -210,7 +222,7 @@ async def check_here(draft: Draft, engine: str, expected: bytes | None) -> tuple
 
 
 async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStack, note: Callable[[str], None]) -> None:
-    """Before the clock of the run starts."""
+    """Prepare the job's packages before the run's clock starts, and hold them until `stack` closes."""
     lock = lock_of(draft.module)
     size_mb = max(1, sum(package.size_bytes for package in lock.packages) / 1e6)
     line = ProgressNote(f"preparing its {'packages' if lock.conda else 'wheels'} ({size_mb:,.0f} MB), once")
@@ -222,7 +234,7 @@ async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStac
 
 
 async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse | None], watch: Watch) -> Execution:
-    """Awaits a run, and calls `watch` whenever its guest has written more."""
+    """Await a run, and call `watch` whenever its guest has written more."""
     work = asyncio.ensure_future(running)
     shown = (0, 0)
     try:

@@ -26,8 +26,11 @@ PRICE_WAIT_S = 30.0
 
 @dataclass
 class RunAllowance:
-    """`budget_micro`, `files` and `folders` are what the user gave. `paid_micro` has the price of each run so far, or
-    None for one that is not paid yet."""
+    """Tracks the number and the cost of a script's repeated runs.
+
+    `budget_micro`, `files` and `folders` are what the user gave. `paid_micro` has the price of each run so far, or None
+    for one that is not paid yet.
+    """
 
     budget_micro: int | None
     files: Sequence[Named]
@@ -36,7 +39,10 @@ class RunAllowance:
     count: int = 0
 
     def next_budget(self, request: RunRequest) -> int | None:
-        """What is left for a run of `request`, after one that lacked files. Raises UnsentFiles if none may start."""
+        """Count a run that lacked files, and return the budget left for the next, or None if the user set none.
+
+        Raises UnsentFiles if no further run may start.
+        """
         self.count += 1
         # The user has said yes to this very run, unless --fetch has answered for them.
         is_agreed = bool(request.readers) and request.needed == "ask" and not request.fetch
@@ -52,7 +58,7 @@ class RunAllowance:
         return left
 
     def allows_run_after(self, paid_micro: int | None) -> bool:
-        """Whether `next_budget` will allow one more run on a network, after the present one has cost `paid_micro`."""
+        """Return whether `next_budget` will allow another run on a network, if this one costs `paid_micro`."""
         if self.count + 1 >= PAID_RUNS_MAX:
             return False
         return not self.budget_micro or self._left_micro([*self.paid_micro, paid_micro]) > 0
@@ -62,7 +68,7 @@ class RunAllowance:
         return budget - sum(budget if paid is None else paid for paid in prices)
 
     def cost_line(self) -> str:
-        """Empty unless several jobs ran."""
+        """Describe the total cost of the runs, or return an empty string unless several jobs ran."""
         if len(self.paid_micro) < 2:
             return ""
         known = in_credits(sum(filter(None, self.paid_micro)), rough=True)
@@ -98,5 +104,8 @@ def _names(named: Sequence[Named]) -> list[str]:
 
 
 def _folder_of(file: str) -> str:
-    """Empty if sending its folder would not send it under this name, or would send the whole working folder."""
+    """Return the folder that could be sent in place of `file`.
+
+    It is empty if that would not send the file under this name, or would send the whole working folder.
+    """
     return "" if "=" in file or os.path.islink(file) or is_secret(Path(file), Path()) else posixpath.dirname(file)

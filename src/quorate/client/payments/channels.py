@@ -75,7 +75,7 @@ class Channels:
         return await self._api.ask(close_channel, ChannelName(channel))
 
     async def _provider_named(self, text: str) -> NodeId:
-        """Only for a name or a short id does the client believe its node."""
+        """Return the id of the provider that `text` names. The node is trusted only to resolve a name or short id."""
         if len(text) == 2 * DIGEST_BYTES:
             return NodeId(endpoints.digest_named(text.lower(), "provider"))
         known = (await self._api.ask(monitoring.providers, None)).providers

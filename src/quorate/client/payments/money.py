@@ -1,4 +1,7 @@
-"""Signs what moves money. The key stays with the client, so any member's node can bring the order to the ledger."""
+"""Signs the orders that move money.
+
+The key stays with the client, so any member's node can bring the order to the ledger.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ def checked_amount(amount_micro: int) -> MicroCredits:
 
 
 async def account_named(api: ApiClient, text: str) -> NodeId:
-    """The id of an account. Only for a name does the client believe its node."""
+    """Return the id of the account that `text` names. The node is trusted only to resolve a name."""
     if is_name(text):
         text = (await api.ask(endpoints.account, endpoints.AccountName(text))).account
     return NodeId(endpoints.digest_named(text.removeprefix(DID).lower(), "account"))

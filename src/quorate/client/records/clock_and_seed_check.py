@@ -20,7 +20,7 @@ Recorded = Mapping[str, Collection[str]]
 
 
 def require_sound_run(recorded: Recorded, origin: Origin | None) -> None:
-    """Raises BadScript if the run has lost a result, or has drawn secret numbers that others can compute."""
+    """Raise BadScript if the run has lost a result, or has drawn secret numbers that others can compute."""
     if origin is None:
         return
     if (names := _overwritten(recorded)) and not origin.skips_missing:

@@ -1,4 +1,4 @@
-"""Where on this machine a job was drafted, and what it took along. This stays with the client."""
+"""Records where on this machine a job was drafted, and which files it took. The record stays with the client."""
 
 from __future__ import annotations
 
@@ -16,10 +16,13 @@ SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
 
 
 class Origin(msgspec.Struct, frozen=True, kw_only=True):
-    """`folder` is the working folder; a job from uploads has none. `sent` has the paths of the job's files, which were
+    """Where a job was drafted, and what was sent with it.
+
+    `folder` is the working folder; a job from uploads has none. `sent` has the paths of the job's files, which were
     read after `read_ns`; those in `renamed` came from another place. The user was told what is `left_out`. The rest is
     for a script: its name; its folder, if that is elsewhere and it asks for it; its folders in the job; patterns for
-    what it `writes` outside; and whether it is to run without the files that were not sent."""
+    what it `writes` outside; and whether it is to run without the files that were not sent.
+    """
 
     folder: bytes
     sent: tuple[str, ...]
@@ -68,4 +71,4 @@ OnUnsent: TypeAlias = Callable[[Sequence[Unsent]], None]
 
 
 def accept_any_run(unsent: Sequence[Unsent]) -> None:
-    """The `OnUnsent` of a user who takes a result as it is, whatever its record says."""
+    """Do nothing. This is the `OnUnsent` of a user who accepts a result whatever its record says."""

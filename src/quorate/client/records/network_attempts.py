@@ -15,8 +15,11 @@ SEND_DOWNLOAD = "download it beforehand, and let the script read the file"
 
 
 def list_attempts(texts_of: Callable[[str], list[str]]) -> list[Unsent]:
-    """`texts_of` returns the texts of one kind in the record. An attempt is recorded at several levels, and only the
-    most exact ones are returned: addresses, hosts, or else the programs that wanted a socket."""
+    """Return the attempts of a run to reach the network.
+
+    `texts_of` returns the texts of one kind in the record. An attempt is recorded at several levels, and only the most
+    exact ones are returned: addresses, hosts, or else the programs that wanted a socket.
+    """
     urls = [url for url in texts_of("downloads") if PLAIN_URL.fullmatch(url)]
     authorities = {url.split("/")[2].partition("?")[0].lower() for url in urls}
     named = {re.sub(r":\d*$", "", authority).strip("[]") for authority in authorities}

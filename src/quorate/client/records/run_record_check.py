@@ -1,5 +1,7 @@
-"""Compares what the starter has recorded in a run with this machine. Providers made these bytes: they can make the
-client look for a name, and never read or send a file."""
+"""Compares what the starter has recorded in a run with this machine.
+
+Providers made the record, so it is untrusted: it can make the client look for a name, but never read or send a file.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +70,7 @@ class RunRecord:
             self._texts.setdefault("missing", {})[name] = None
 
     def unsent(self) -> list[Unsent]:
-        """The files and folders that `python` would have found here, and that the job has not."""
+        """Return the files, folders or modules that `python` would have found here, but the job lacked."""
         origin = self._origin
         if origin is None or not origin.folder or origin.skips_missing:
             return []
@@ -82,7 +84,10 @@ class RunRecord:
         return [Unsent("", name, is_module=True) for name in sorted(names) if environment.place_of(name)]
 
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
-        """Without `on_unsent`, raises UnsentFiles if the job lacked files or the network."""
+        """Raise UnsentFiles if the job lacked files or the network, or call `on_unsent` instead if it is given.
+
+        Unless that is `accept_any_run`, an unsound run raises BadScript.
+        """
         self._require_files(on_unsent)  # first, because a script may download only what it does not find
         if (attempts := self.unreached()) and self._origin:
             if on_unsent is None:
@@ -93,7 +98,7 @@ class RunRecord:
             self._require_own_paths()
 
     def _require_own_paths(self) -> None:
-        """Raises BadScript if a job that works in `/` has missed a file under the absolute path that it has here."""
+        """Raise BadScript if a job that works in `/` has missed a file under the absolute path that it has here."""
         origin = self._origin
         if not origin or not origin.folder or origin.skips_missing or origin.job.folder != "/":
             return
@@ -107,7 +112,7 @@ class RunRecord:
             raise BadScript(said, field=origin.script, fix="use a relative path, or add --runtime native")
 
     def unreached(self) -> list[Unsent]:
-        """What the run tried to reach over the network, unless the user has accepted that."""
+        """Return what the run tried to reach over the network, unless the user has accepted that."""
         return list_attempts(self._of) if self._origin and not self._origin.skips_missing else []
 
     def _require_files(self, on_unsent: OnUnsent | None) -> None:
@@ -130,7 +135,7 @@ class RunRecord:
         )
 
     def notes(self, *, in_python: bool = False) -> list[str]:
-        """What the user should know of a result that stands."""
+        """Return the notes that the user should see with an accepted result."""
         lines = list_notes(self._texts, self._origin, self._parts, in_python=in_python)
         lines += [line for name, line in NOTES.items() if name in self._texts]
         if attempts := list_attempts(self._of):
@@ -183,7 +188,7 @@ class RunRecord:
             yield f"{said}; if the result depends on it, write a number into the script"
 
     def unlisted(self) -> list[str]:
-        """The keys, credentials and folders of tools that `unsent` has left out, and of which the user was not told."""
+        """Return the keys, credentials and tool folders that `unsent` left out, and of which the user was not told."""
         told = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
         return sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - told)
 
@@ -191,7 +196,10 @@ class RunRecord:
         return {"notes": lines} if (lines := self.notes()) else {}
 
     def lacked(self) -> list[str]:
-        """Like `unsent`. Of a job from uploads nobody knows what the user has: then it is all that was not found."""
+        """Return the names of the files and addresses that the run lacked.
+
+        For a job from uploads, the user's files are unknown, so everything that was not found is returned.
+        """
         if self._origin is None or self._origin.folder or self._origin.skips_missing:
             return [each.source for each in (*self.unsent(), *self.unreached())]
         paths = [_inner(path) for path in self._of("missing") if _inner(path) and not _ALWAYS_SOUGHT.search(path)]
@@ -200,8 +208,10 @@ class RunRecord:
         return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
 
     def right_to_replace(self, path: str, place: Path) -> MayReplace:
-        """Whether the result's file `path` may replace the user's file at `place`: not if the job would have read it
-        here, or if the user has changed it since."""
+        """Return whether the result's file `path` may replace the user's file at `place`.
+
+        It may not if the job would have read that file here, or if the user has changed it since.
+        """
         origin = self._origin
         name = name_of(path)
         if os.path.realpath(os.path.join(self._folder, name)) != os.path.realpath(place):
@@ -219,7 +229,7 @@ class RunRecord:
         return "yes" if origin.script and not origin.script_folder else "unknown"
 
     def is_expected(self, path: str) -> bool:
-        """Whether the script's own text, and not only the providers, names this file outside the current folder."""
+        """Return whether the script itself, not only the providers, names this file outside the current folder."""
         is_here = self._origin is not None and self._origin.folder and self._folder == os.getcwd()
         patterns = self._origin.writes if self._origin and is_here and not self._origin.script_folder else ()
         return any(fnmatchcase(path, pattern) for pattern in patterns)
@@ -254,20 +264,22 @@ class RunRecord:
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
-        """Whether a run needs what a text of this kind has matched. make lists a folder only to find files."""
+        """Return whether a run needs what a text of this kind has matched. make lists a folder only to find files."""
         if kind == "files" and not os.path.isfile(root / inner):
             return False
         return kind in ("missing", "folders") or self._would_travel(root, inner)
 
     def _would_travel(self, root: Path, inner: str) -> bool:
-        """Whether `--dir` would send it. A script that lists a folder has not asked for the keys and tools in it."""
+        """Return whether `--dir` would send this path. Listing a folder does not ask for the keys and tools in it."""
         steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
         return all(self._sieve.passes(step, root, is_folder=step.is_dir()) for step in steps)
 
 
 def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:
-    """What a recorded pattern may stand for: a folder here, the same one in the job, and the pattern below it. A script
-    from elsewhere lies in the working folder of its job."""
+    """Yield each reading of a recorded pattern: a folder here, the same one in the job, and the pattern below it.
+
+    A script from elsewhere lies in the working folder of its job.
+    """
     job = origin.job
     pattern = _inner(recorded)
     yield folder, job.folder, pattern
@@ -283,19 +295,19 @@ def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, st
 
 
 def _is_database(path: str, content: FileContent) -> bool:
-    """A large file may not have been fetched yet, so only its name can tell."""
+    """Return whether a file is an SQLite database. A large file may not be fetched yet, so its name decides."""
     if isinstance(content, LargeContent):
         return Path(path).suffix.lower() in (".db", ".db3", ".sqlite", ".sqlite3")
     return content.startswith(_DATABASE)
 
 
 def _is_cached_code(path: str) -> bool:
-    """Python makes these files again from their sources."""
+    """Return whether the path is in `__pycache__`, whose files Python rebuilds from their sources."""
     return "__pycache__" in Path(path).parts
 
 
 def _home_of_package(origin: Origin, folder: str, top: str) -> str:
-    """The folder above the working folder from which the modules in the job's folder `top` came, or empty."""
+    """Return the folder above the working folder that the modules in the job's folder `top` came from, or ''."""
     module = next((path for path in origin.renamed if path.startswith(f"{top}/") and path.endswith(".py")), "")
     return next((str(above) for above in Path(folder).parents if module and os.path.isfile(above / module)), "")
 
@@ -305,7 +317,7 @@ def _shown(file: str, folder: str) -> str:
 
 
 def _locales(chosen: Iterable[str]) -> list[str]:
-    """Those that differ from C. An empty name stands for the user's own."""
+    """Return the chosen locales that differ from C. An empty name stands for the user's own."""
     own = find_user_locale("LC_NUMERIC", "LC_TIME")
     return [name or own for name in chosen if not re.match(r"(C|POSIX)\b", name or own)]
 

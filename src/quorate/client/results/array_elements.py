@@ -83,7 +83,7 @@ class Element:
 
 
 def elements_of(opened: Output | ArrayOutcome, source: LargeSource = NO_SOURCE) -> tuple[Element, ...]:
-    """The elements in the order of their inputs. An ordinary job has one, whose large files are at `source`."""
+    """Return the elements in the order of their inputs. An ordinary job has one, whose large files are at `source`."""
     if isinstance(opened, Output):
         return (element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files, source),)
     outcomes = enumerate(opened.outcomes)
@@ -98,7 +98,10 @@ def element_of(
 
 
 def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) -> Output | ArrayOutcome:
-    """The outcome of a job that was stopped and went on. Raises MalformedBytes if the two do not fit together."""
+    """Join the outcomes of a stopped job and of its continuation.
+
+    Raises MalformedBytes if the two do not fit together.
+    """
     if isinstance(stopped, Output) and isinstance(later, Output):
         files = {file.path: file for file in stopped.files if file.path != RESUME_FILE}
         record = b"".join(file.content for file in (*stopped.files, *later.files) if file.path == RECORD)
@@ -129,7 +132,7 @@ def by_path(files: Sequence[RunFile], source: LargeSource = NO_SOURCE) -> Mappin
 
 
 def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...]) -> bytes:
-    """The input of a job with a workspace. Raises TooLarge."""
+    """Encode the input of a job with its workspace and arguments. Raises TooLarge."""
     for name, texts in (("arguments", arguments), ("environment", workspace.environment)):
         if len(texts) > TEXTS_MAX or sum(len(text.encode(errors="replace")) for text in texts) > TEXT_MAX:
             limit = f"{TEXTS_MAX:,} entries, {TEXT_MAX:,} bytes"
@@ -160,8 +163,10 @@ def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...
 
 
 def packed(private: bool, inputs: Iterable[bytes | bytearray]) -> Given:
-    """Packs several inputs into one. Raises InvalidField for too few or too many inputs, and TooLarge for too many
-    bytes."""
+    """Pack several inputs into one.
+
+    Raises InvalidField for too few or too many inputs, and TooLarge for too many bytes.
+    """
     items: list[bytes] = []
     if isinstance(inputs, (bytes, bytearray, str)):
         raise _no_array(f"the array must be a list, not a single {type(inputs).__name__}")
@@ -199,8 +204,11 @@ def _no_array(what: str) -> InvalidField:
 
 
 def lines_of(data: bytes) -> list[bytes]:
-    """The inputs in a file: each line without its end. Blank lines after the last input are none; those before it keep
-    their places. Raises InvalidField for too many and TooLarge for too long ones, before they fill the memory."""
+    """Split a file into inputs: each line without its end.
+
+    Blank lines after the last input are dropped; those before it keep their places. Raises InvalidField for too many
+    inputs and TooLarge for too long ones, before they fill the memory.
+    """
     count, size = _measured(data)
     if count > ELEMENTS_MAX:
         fix = "split the file over several jobs, or let each run work on several lines"
@@ -221,7 +229,10 @@ def lines_of(data: bytes) -> list[bytes]:
 
 
 def _measured(data: bytes) -> tuple[int, int]:
-    """The lines up to the last one that is not blank, or all if each is; and the bytes other than CR and LF."""
+    """Return the number of lines, and of bytes other than CR and LF.
+
+    Blank lines at the end do not count, unless all lines are blank.
+    """
     ends = {b"\n": 0, b"\r": 0}
     ends_before_text: dict[bytes, int] = {}
     size = 0

@@ -1,4 +1,4 @@
-"""Reads how the calls of a chunk ended. Providers made these bytes, so they are data and nothing else."""
+"""Reads how the calls of a chunk ended. Providers made these bytes, so they are validated and never executed."""
 
 from __future__ import annotations
 
@@ -23,8 +23,10 @@ class CallRun(NamedTuple):
 
 
 def runs_of_chunk(chunk: Element, log: bytes, calls: int) -> list[CallRun]:
-    """The runs of the first calls; the others have to run again. Empty if a chunk of several calls has died whole.
-    Raises MalformedBytes."""
+    """Return the runs of the calls that a chunk has finished; the later calls have to run again.
+
+    The list is empty if a chunk of several calls has failed as a whole. Raises MalformedBytes.
+    """
     if not chunk.ok or ENDS not in chunk.files:
         return [CallRun(replace(chunk, place=0), log)] if calls == 1 else []
     try:

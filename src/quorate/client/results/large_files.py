@@ -83,7 +83,7 @@ class RunFolderSource(FolderSource):
     moved to its destination once, instead of being copied."""
 
     def can_move(self, file: LargeFile, device: int) -> bool:
-        """Whether `move` needs no space on the file system `device`."""
+        """Return whether `move` needs no space on the file system `device`."""
         return file.path not in self._moved and self.folder.exists() and self.folder.stat().st_dev == device
 
     def move(self, file: LargeFile, place: Path) -> bool:
@@ -125,8 +125,10 @@ class NodeSource:
             write_checked(file, parts, target)
 
     def resume_into(self, file: LargeFile, target: BinaryIO) -> None:
-        """Like `write_into`, for a readable file that may have the beginning of the content from an earlier attempt.
-        If that beginning turns out to be wrong, the whole file is downloaded again."""
+        """Write like `write_into`, but continue after the bytes that an earlier attempt left in the readable `target`.
+
+        If that beginning turns out to be wrong, the whole file is downloaded again.
+        """
         if 0 < (kept_bytes := target.seek(0, os.SEEK_END)) <= file.size_bytes:
             target.seek(0)
             hashed = hashlib.sha256()

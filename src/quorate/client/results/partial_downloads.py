@@ -25,7 +25,7 @@ def measure_partial(content: FileContent, place: Path) -> int:
 
 
 def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path | None) -> None:
-    """Give the file its name only once it is whole and checked. The file that had this name moves to `backup`."""
+    """Download a file, and rename it to `place` once it is whole and checked. An older file moves to `backup`."""
     partial = locate_partial(file, place)
     with os.fdopen(os.open(partial, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b") as target:
         _claim(target.fileno(), partial)

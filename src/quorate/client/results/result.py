@@ -233,7 +233,7 @@ def make_result(outcome: Outcome, output: Output, keys: JobKeys | None, api: Api
 
 
 async def read_output(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> Output:
-    """The output, from the first copy that is good."""
+    """Return the output from the first valid copy."""
     return decode(await _first_good(outcome, "result", keys, fetch), Output)
 
 
@@ -242,7 +242,7 @@ async def read_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> 
 
 
 async def read_array(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, elements: int) -> ArrayOutcome:
-    """The outcomes of an array, from the first copy that is good."""
+    """Return the outcomes of an array from the first valid copy."""
     found = decode(await _first_good(outcome, "result", keys, fetch), ArrayOutcome)
     _require_all(len(found.outcomes), elements)
     return found

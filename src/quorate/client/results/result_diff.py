@@ -51,7 +51,7 @@ class RunDifference(NamedTuple):
 
 
 def run_differences(one: Element, other: Element) -> Iterator[RunDifference]:
-    """Of a chunk, those of its calls come first."""
+    """Yield the differences between two runs. For a chunk, those of its calls come first."""
     if ENDS in one.files and ENDS in other.files:
         try:
             chunks = [runs_of_chunk(each, b"", sys.maxsize) for each in (one, other)]
@@ -66,7 +66,7 @@ def run_differences(one: Element, other: Element) -> Iterator[RunDifference]:
 
 
 def _differences(one: Element, other: Element) -> Iterator[RunDifference]:
-    """How the runs ended comes first, because it explains all other differences."""
+    """Yield the differences in status, files, output and record. The status is first, as it explains the others."""
     if one.status != other.status and (reached := sorted(_LIMITS.keys() & {one.status, other.status})):
         limit, cause = _LIMITS[reached[0]]
         yield RunDifference(f"only some providers reached {limit}", cause)
@@ -98,7 +98,7 @@ def _end(run: Element) -> str:
 
 
 def _as_text(packed: bytes) -> bytes:
-    """A function's value with one item on each line. Empty if it is large, or cannot be read."""
+    """Format a function's packed value with one item on each line. The text is empty if it is large or unreadable."""
     try:
         text = pformat(unpack(packed), width=1, sort_dicts=False) if len(packed) <= MIB else ""
     except (ImportError, UnknownClass, ValueError, RecursionError):
@@ -107,7 +107,7 @@ def _as_text(packed: bytes) -> bytes:
 
 
 def byte_differences(name: str, one: bytes, other: bytes) -> Iterator[RunDifference]:
-    """The first difference, if there is one."""
+    """Yield the first difference, if there is one."""
     if one == other:
         return
     place = count_common_bytes(one, other)
@@ -123,7 +123,7 @@ def byte_differences(name: str, one: bytes, other: bytes) -> Iterator[RunDiffere
 
 
 def count_common_bytes(one: bytes, other: bytes) -> int:
-    """The length of the common beginning of two different strings."""
+    """Return the length of the common prefix of two byte strings, which must differ."""
     place = 0
     for step in (64 * KIB, 256, 1):
         while one[place : place + step] == other[place : place + step]:
@@ -136,7 +136,7 @@ def _sorted_lines(data: bytes) -> list[bytes]:
 
 
 def text_near(data: bytes, place: int, reach: int) -> str:
-    """The part of the line around `place`."""
+    """Return the part of the line around `place`."""
     before = data[max(0, place - reach) : place].rpartition(b"\n")[2]
     after = data[place : place + reach].partition(b"\n")[0]
     text = (before + after).decode(errors="replace").rstrip("\r")
@@ -150,7 +150,7 @@ def _cause(one: str, other: str) -> tuple[str, LikelyCause]:
     place = min(len(one), len(other)) if place is None else place
 
     def there(pattern: re.Pattern[str]) -> list[str]:
-        """The match at the difference in each line. Empty unless both have one."""
+        """Return the match at the difference in each line. Empty unless both have one."""
         found = [
             next((match[0] for match in pattern.finditer(line) if match.start() <= place <= match.end()), "")
             for line in (one, other)

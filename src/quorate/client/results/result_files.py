@@ -43,9 +43,12 @@ MayReplace: TypeAlias = Literal["yes", "no", "unknown"]
 
 
 class SavedFile(NamedTuple):
-    """Where the result's file `path` lies now. `beside`: under another name, because another file has its own.
-    `withheld`: nowhere, because tools might run it. `backup` is where the replaced file lies now.
-    It `is_guarded` if the user's file would stay even in `out`."""
+    """Where and how the result's file `path` was saved.
+
+    `beside` means under another name, because a different file has its name. `withheld` means not at all, because tools
+    might run it. `backup` is where the replaced file lies now. `is_guarded` says that the user's file would be kept
+    even with `out`.
+    """
 
     path: str
     place: Path
@@ -60,9 +63,12 @@ def save_files(
     right: Callable[[str, Path], MayReplace] = lambda path, place: "yes",
     is_expected: Callable[[str], bool] = lambda path: False,
 ) -> list[SavedFile]:
-    """Writes the files, each completely or not at all, for the user's eyes only. In `out` they replace older files,
-    if they have the `right`. Without `out` they go to the current folder, where nothing is replaced. A file from above
-    the working folder goes there only if it `is_expected`, and else into `outside/`. Raises a UserError."""
+    """Write the files, each completely or not at all, and readable only by the user.
+
+    In `out` they replace older files, if they have the `right`. Without `out` they go to the current folder, where
+    nothing is replaced. A file from above the working folder goes there only if it `is_expected`, and else into
+    `outside/`. Raises a UserError.
+    """
     files = list_contents(files)
     require_paths(sorted(files), "result")
     _require_few_folders(files)
@@ -89,7 +95,10 @@ def save_files(
 
 
 def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
-    """The program may be a stranger's, so nothing lands in a folder of the system."""
+    """Return the relative path under which a file is saved.
+
+    The program may be a stranger's, so nothing lands in a folder of the system.
+    """
     if (name := name_of(path)).partition("/")[0] not in (".", ".."):
         return name
     above = Path(os.path.abspath("../" * Path(name).parts.count("..")))
@@ -98,7 +107,7 @@ def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> st
 
 
 def _needs_writing(file: SavedFile) -> bool:
-    """A place `beside` another file is either free, or has the same content already."""
+    """Return whether the file must be written. A place `beside` another file is free or has the content already."""
     return file.how in ("new", "replaced") or (file.how == "beside" and not os.path.lexists(file.place))
 
 
@@ -127,7 +136,7 @@ def _require_few_folders(files: Mapping[str, FileContent]) -> None:
 
 
 def _is_worked_in(out: Path) -> bool:
-    """Whether `out` is a repository, or holds the current folder or the home folder."""
+    """Return whether `out` is a repository, or holds the current folder or the home folder."""
     real, *own = (Path(os.path.realpath(folder)) for folder in (out, ".", os.path.expanduser("~")))
     return os.path.lexists(out / ".git") or any(folder.is_relative_to(real) for folder in own)
 

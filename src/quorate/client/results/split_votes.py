@@ -50,7 +50,10 @@ class _VotedRuns(NamedTuple):
 
 
 async def cause_and_fix(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> tuple[str, str]:
-    """Compares the two commonest votes whose results are as their members have claimed."""
+    """Return the cause of a split vote, and a fix.
+
+    It compares the two commonest votes whose results match what their members claimed.
+    """
     core = decode(receipt.job.body, Job).core
     terms = decode(receipt.agreement.body, Agreement)
     rounds = (list_split_voters(terms, record.openings) for record in reversed(receipt.rounds))
@@ -81,7 +84,7 @@ async def cause_and_fix(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
 
 
 def _outcome(job: JobId, voter: Opening) -> Outcome:
-    """The outcome if this vote had won. With it, the copy passes the checks of an accepted result."""
+    """Return the outcome as if this vote had won, so that its copy is checked like an accepted result."""
     return Outcome(
         job=job,
         agreement=voter.agreement,
@@ -110,7 +113,7 @@ def _differences(one: _VotedRuns, other: _VotedRuns) -> Iterator[RunDifference]:
 
 
 def _fixes(cause: LikelyCause, core: JobCore) -> Iterator[str]:
-    """Names no option that the job has already, or cannot have."""
+    """Yield the fixes for a cause, without options that the job has already or cannot have."""
     yield CURES[cause]
     if cause in ("order", "digits", "binary", "unknown") and core.resources.cpu_cores > 1:
         yield "--cores 1"

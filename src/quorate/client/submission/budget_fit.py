@@ -20,7 +20,11 @@ PATIENCE_S = 5
 
 
 def may_shrink(draft: Draft) -> bool:
-    """Padded jobs must look alike, and the balance pays for neither a favour nor a reserved machine."""
+    """Return whether the job's hold may be reduced to fit the user's balance.
+
+    Padded jobs are excluded because they must look alike, and favours and reserved machines because the balance does
+    not pay for them.
+    """
     is_paid_now = not draft.is_here and (draft.buy is None or draft.buy.way not in ("friend", "reserved"))
     return draft.hold != "named" and "fuel" in draft.left_open and not draft.tier.step_ms and is_paid_now
 
@@ -28,7 +32,10 @@ def may_shrink(draft: Draft) -> bool:
 async def affordable(
     api: ApiClient, user: NodeId, fitting: Awaitable[Fitted], quote: Callable[[Draft], Awaitable[Quote]]
 ) -> Fitted:
-    """The balance is asked for beside `fitting`, so that it costs no time."""
+    """Await `fitting`, and reduce the job's hold if neither a channel nor the user's balance covers it.
+
+    The balance is requested concurrently, so that it costs no time.
+    """
     asking = asyncio.ensure_future(_free_micro(api, user))
     try:
         fitted = await fitting
@@ -51,7 +58,7 @@ async def _free_micro(api: ApiClient, user: NodeId) -> int | None:
 
 
 async def _has_channel(api: ApiClient, user: NodeId, fitted: Fitted) -> bool:
-    """Whether an open channel can pay for the job as it is."""
+    """Return whether an open channel can pay for the job as it is."""
     needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
     with contextlib.suppress(QuorateError):
         if fitted.draft.proof.replicas == 1:

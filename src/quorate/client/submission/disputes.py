@@ -67,7 +67,7 @@ async def submit_jury(
 
 
 async def _disclosed(case: Case, parties: Parties, submitter: Submitter, disclose: bool) -> bytes:
-    """The secret that jurors need. It is empty for a public job."""
+    """Return the secret that jurors need. It is empty for a public job."""
     first = decode(case.job, Job)
     if not first.private:
         return b""
@@ -83,7 +83,7 @@ async def _disclosed(case: Case, parties: Parties, submitter: Submitter, disclos
 
 
 def _kept(keyring: Keyring, copy: Job, jury: JobId, secret: bytes) -> bytes:
-    """The jury has the result key of the disputed job, so it must belong to the same vault."""
+    """Seal the jury's secret with the vault of the disputed job, whose result key the jury shares."""
     for vault in keyring.vaults():
         if SealKey(vault.seeds(copy.core.nonce).result).public == copy.core.result_key:
             return vault.keep(jury, secret)
@@ -121,7 +121,10 @@ async def recompute_scores(
 
 
 def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, now_ms: int, nonce: bytes) -> Job:
-    """The copy of a disputed job. It has at least the usual time, or a cheat could set clocks that no jury meets."""
+    """Return the jury's copy of a disputed job.
+
+    It gets at least the usual time, because otherwise a cheat could set timeouts that no jury meets.
+    """
     first = decode(case.job, Job)
     core = first.core
     clocks = first.core.timeouts

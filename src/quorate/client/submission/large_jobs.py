@@ -38,8 +38,10 @@ def assume_data_set(draft: Draft) -> Draft:
 
 
 def add_sealing_time(draft: Draft) -> Draft:
-    """Members seal large results after the run, but within its clock. A clock that the user has set apart from the
-    time limit stays as it is."""
+    """Extend the run's timeout by the time that members need to seal large results after the run.
+
+    A timeout that the user has set apart from the time limit stays as it is.
+    """
     more_ms = estimate_sealing_ms(draft.limits.output_bytes)
     if not more_ms or draft.timeouts.run_ms != draft.limits.run_ms:
         return draft

@@ -1,4 +1,4 @@
-"""Asks the user's node what `drafting/lane_choice.py` has to know. It learns nothing of a lane that is not chosen."""
+"""Asks the user's node what `client/drafting/lane_choice.py` needs. The node learns nothing of an unchosen lane."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class NetworkLanes:
         self._caps = caps
 
     async def chosen(self, draft: Draft, key: str = "") -> Draft:
-        """The draft in its lane. Under a `key` that names a job, it is the lane of that job."""
+        """Return the draft in its lane. If `key` already names a job, that job's lane is used."""
         if draft.vote:
             return await self._voted_model(draft)
         if key and draft.lanes and (known := await asyncio.to_thread(self._as_submitted, draft, draft.lanes, key)):
@@ -61,7 +61,10 @@ class NetworkLanes:
         return choice.chosen(await choice.packing())
 
     async def _voted_model(self, draft: Draft) -> Draft:
-        """Raises a UserError. If nobody could run the model in any way, the job's own quote says why."""
+        """Return the draft of a model in the runtime native, which a vote on its results needs.
+
+        Raises a UserError. If nobody could run the model in any way, the job's own quote says why.
+        """
         from quorate.client.drafting.voted_models import native_draft
 
         native = native_draft(draft)
@@ -93,7 +96,10 @@ class NetworkLanes:
         return None
 
     async def _operators(self, draft: Draft) -> set[str]:
-        """If no machine has the job's resources, its own quote says so."""
+        """Return the operators that offer to run the draft.
+
+        Its resources are ignored, because the job's own quote reports if no machine has them.
+        """
         probe = replace(least_demanding(within_caps(draft, self._caps)), resources=PLAIN)
         try:
             return {offer.operator for offer in (await self._submitter.quote(probe, 0)).offers}

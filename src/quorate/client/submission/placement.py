@@ -1,5 +1,4 @@
-"""Decides for each draft whether the user's own node runs it (`market/placement.py`), and wraps its key for that
-node."""
+"""Decides whether the user's own node runs a draft (`market/placement.py`), and wraps its key for that node."""
 
 from __future__ import annotations
 
@@ -29,7 +28,11 @@ NO_AGREEMENT = body_digest("agreement", b"")
 
 
 class Placer:
-    """`may_ask` says that the node runs jobs and is the user's own. Without it, an open draft is bought unasked."""
+    """Places drafts at the user's own node or on the market.
+
+    `may_ask` says that the node runs jobs and is the user's own. Without it, a draft whose place is open goes to the
+    market without a question to the node.
+    """
 
     def __init__(self, parties: Parties, api: ApiClient, caps: JobLimits) -> None:
         self.may_ask = False
@@ -39,13 +42,19 @@ class Placer:
         self._machine: OwnMachine | None = None
 
     async def machine(self) -> OwnMachine:
-        """Whoever signs in is at somebody else's node. If that node offers to run jobs, it only wants their keys."""
+        """Fetch the description of the node's machine, without its offer if the user signs in there.
+
+        Such a user is at somebody else's node, which could use an offer to obtain the keys of jobs.
+        """
         said = await self._api.ask(endpoints.own_machine, None)
         self._machine = msgspec.structs.replace(said, offer=None) if self._api.signs_in else said
         return self._machine
 
     async def placed(self, drafts: Sequence[Draft]) -> Sequence[Draft]:
-        """The drafts with their places. Raises CannotRunHere for one that must run here and cannot."""
+        """Decide where each draft runs, and return the placed drafts.
+
+        Raises CannotRunHere for one that must run here and cannot.
+        """
         if not any(map(self._is_due, drafts)):
             return drafts
         machine = await self.machine()
@@ -70,7 +79,7 @@ class Placer:
         return replace(draft, is_placed=True)
 
     def _sized(self, draft: Draft, machine: OwnMachine) -> Draft:
-        """Fits the limits that the user has left open."""
+        """Fit the limits that the user has left open to the machine."""
         caps = self._caps
         if machine.offer:
             draft = raise_limits(draft, caps, machine.offer.memory_bytes_max, machine.offer.storage_bytes)
@@ -82,7 +91,7 @@ class Placer:
         return quoted_core(assume_data_set(draft), self._parties, Millis(0))
 
     async def wrap(self, draft: Draft, sealed: SealedJob) -> bytes:
-        """The key of the input for the node. It is empty unless the node is to run a sealed job."""
+        """Wrap the input key for the user's node. Returns empty bytes unless that node is to run a sealed job."""
         if not draft.is_here or sealed.keys is None:
             return b""
         machine = self._machine or await self.machine()

@@ -46,7 +46,7 @@ def is_stoppable(draft: Draft) -> bool:
 
 
 async def run_legs(client: RunsLegs, draft: Draft, submitted: OnSubmitted | None) -> Result:
-    """`Client.run` for a stoppable job."""
+    """Run a stoppable job for `Client.run`, and resume it after each stop."""
 
     async def leg(following: Draft) -> str:
         job = await client.submit(following if following is draft else (await client.fit(following)).draft)
@@ -58,8 +58,10 @@ async def run_legs(client: RunsLegs, draft: Draft, submitted: OnSubmitted | None
 
 
 async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop | None = None) -> str:
-    """Waits for `job`, and lets `leg` start the next job after each stop. All legs share the budget of `draft`. Returns
-    the job that was not stopped. Raises JobStopped, and the errors of `wait`."""
+    """Wait for `job`, let `leg` start the next job after each stop, and return the job that was not stopped.
+
+    All legs share the budget of `draft`. Raises JobStopped, and the errors of `wait`.
+    """
     fresh_starts = 0
     tries = ROOM_TRIES
     following = draft
@@ -104,7 +106,7 @@ def _given_up(why: str, draft: Draft) -> JobStopped:
 
 
 def resumed(draft: Draft, stopped: Result) -> Draft:
-    """What is left of `draft` after `stopped`, which may be the last of several legs. Raises InvalidField."""
+    """Return what is left of `draft` after `stopped`, which may be the last of several legs. Raises InvalidField."""
     if stopped.status != RunStatus.STOPPED:
         raise InvalidField(
             f"job {stopped.job[:12]} was not stopped, so it cannot be resumed",
@@ -117,7 +119,7 @@ def resumed(draft: Draft, stopped: Result) -> Draft:
 
 
 def continued(draft: Draft, leg: Result) -> Draft:
-    """The next leg: the unfinished elements of an array, or else the same run with the files that it has left."""
+    """Return the next leg: an array's unfinished elements, or else the same run with the files that it has left."""
     has_files = draft.input_media == RUN_INPUT
     parts = leg.elements()
     if len(parts) != draft.elements:

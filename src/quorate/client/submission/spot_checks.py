@@ -75,7 +75,7 @@ class Buyer(Protocol):
 
 
 class _Finding(NamedTuple):
-    """`by` names who knew the answer. `difference` is empty if the result is right."""
+    """The outcome of a spot check. `by` names who knew the answer. `difference` is empty if the result is right."""
 
     by: str
     difference: str
@@ -95,7 +95,10 @@ class SpotChecks:
         self._keys = keys
 
     async def checked(self, view: JobView, result: Result) -> Result:
-        """The same result with what is known about it. A wrong one raises WrongResult when it is read."""
+        """Spot-check the result if it is drawn, and return it with the verdict.
+
+        A wrong one raises WrongResult when it is read.
+        """
         if not method_named(view.proof).is_checked_by_owner:
             return result
         if view.check == "wrong":
@@ -165,7 +168,10 @@ class SpotChecks:
     async def _function_compared(
         self, draft: Draft, view: JobView, given: Sequence[Element], sold: FunctionOffer
     ) -> _Finding:
-        """Only the build that was `sold` knows the answer. This machine comes first, because it may need one pass."""
+        """Compare a function's result with a run of the build that was `sold`, which alone knows the answer.
+
+        This machine is tried first, because it may need only one pass.
+        """
         from quorate.client.local.local_run import check_here
 
         draft = replace(draft, program=voted_on(draft.program)) if sold.exact else draft
@@ -187,7 +193,7 @@ class SpotChecks:
         return await self._by_others(draft, view, given, engine)
 
     async def _sold(self, program: Program, result: Result) -> FunctionOffer:
-        """The offer under which the result was made. Today's offer of that provider may have another build."""
+        """Return the offer under which the result was made. Today's offer of that provider may have another build."""
         await self._buyer.wait_settled(result.job, SETTLED_WITHIN_S)
         makers = {copy.member for copy in result.outcome.delivered}
         for signed in (await self._buyer.receipt(result.job)).offers:
@@ -200,7 +206,10 @@ class SpotChecks:
         )
 
     async def _by_others(self, draft: Draft, view: JobView, given: Sequence[Element], engine: str = "") -> _Finding:
-        """One more operator can confirm a result. To refute it, two must agree. `engine` names a function's build."""
+        """Compare a result with runs by other operators.
+
+        One more operator can confirm a result. To refute it, two must agree. `engine` names a function's build.
+        """
         second, known = await self._answer(_without(draft, view.operator), f"spot {view.job} 2", engine)
         if not (difference := difference_of(draft.program, given, known)):
             return _Finding(second, "")
@@ -215,7 +224,10 @@ class SpotChecks:
         return _Finding(f"{second} and {third}", difference)
 
     async def _answer(self, draft: Draft, key: str, engine: str = "") -> tuple[str, Sequence[Element]]:
-        """The key makes sure that an interrupted check is not paid for twice."""
+        """Buy a reference run, and return its operator and elements.
+
+        `key` makes sure that an interrupted check is not paid for twice.
+        """
         if (quote := await self._buyer.quote(draft)).error:
             raise error_named(quote.error, quote.detail)
         if engine and quote.engine not in ("", engine):
@@ -244,7 +256,7 @@ class SpotChecks:
         return operator, result.elements()
 
     async def _draft_of(self, job_id: JobId, job: Job) -> Draft:
-        """The same work, down to the guest's clock."""
+        """Rebuild the draft of a job, so that it repeats the same work with the same guest clock."""
         core = job.core
         keys = await self._keys.unless_public(job_id)
         module, *dependencies = [await self._blob(one) for one in (core.program.digest, *core.program.dependencies)]
@@ -281,7 +293,7 @@ def difference_of(program: Program, given: Sequence[Element], known: Sequence[El
 
 
 def _outcome(run: Element) -> ElementOutcome:
-    """A large file is compared by its digest, so it is not downloaded."""
+    """Return a run's outcome for comparison. A large file is represented by its digest, so it is not downloaded."""
     files = tuple(
         RunFile(path, content if isinstance(content, bytes) else encode(LargeFiles(files=(content.file,))))
         for path, content in sorted(list_contents(run.files).items())

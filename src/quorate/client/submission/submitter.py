@@ -116,8 +116,10 @@ class Submitter:
         return OwnPolicies(self.home, self._api)
 
     async def submit(self, draft: Draft, key: str = "") -> JobId:
-        """Submits one job, under the user's own `key` if there is one (R14). If the job ended before the draw, raises
-        its error."""
+        """Submit one job, under the user's own `key` if there is one (R14).
+
+        If the job ended before the draw, raises its error.
+        """
         if len(key) > KEY_CHARACTERS_MAX:
             limit = f"{KEY_CHARACTERS_MAX} characters"
             raise InvalidField(
@@ -204,13 +206,13 @@ class Submitter:
         return JobId(accepted.jobs[0]), accepted.draws
 
     async def submit_unwrapped(self, draft: Draft) -> JobId:
-        """For a job that needs the keys of others too."""
+        """Submit a job without wrapping its key, because it needs the keys of other owners too."""
         job = JobId((await self._send_batch([draft], "")).jobs[0])
         del self._fresh[job]
         return job
 
     async def own_wraps(self, job: JobId, answer: Draws) -> JobWraps:
-        """Checks the draw and wraps this client's key, but sends nothing."""
+        """Check the draw and wrap this client's key, but send nothing."""
         value, keys = await self._loaded(job)
         drawn = self._draw_verifier.check(answer.draws[0], self._draw_verifier.evidence(answer), value, job)
         (await self._policy_check(answer))(value, drawn)
@@ -218,7 +220,7 @@ class Submitter:
 
     @contextlib.asynccontextmanager
     async def _claimed(self, key: str) -> AsyncIterator[None]:
-        """Allows one submission at a time under one client key. The second one then finds the job of the first."""
+        """Hold the lock of a client key, so that a concurrent submission waits and then finds the first one's job."""
         if not key:
             yield
             return
@@ -239,7 +241,7 @@ class Submitter:
             lock.release()
 
     async def submit_many(self, drafts: Sequence[Draft]) -> list[JobId]:
-        """Submits many jobs. Returns their ids in the order of `drafts`."""
+        """Submit many jobs, and return their ids in the order of `drafts`."""
         jobs: list[JobId] = []
         waiting: asyncio.Queue[list[JobId] | None] = asyncio.Queue()
         wrapping = asyncio.create_task(self._wrap_from(waiting))
@@ -270,8 +272,10 @@ class Submitter:
             return await self._known(draft, key) is not None
 
     async def _known(self, draft: Draft, key: str) -> JobId | None:
-        """The job that was submitted under this key, if the node has it. The vault opens its secrets, so its
-        submission can go on."""
+        """Return the job that was submitted under this key, if the node has it.
+
+        The vault opens its secrets, so its submission can go on.
+        """
         fingerprint = draft.fingerprint
         if job := self._keyring.submitted(key, fingerprint):
             if await self._stands_for(key, job):
@@ -323,7 +327,7 @@ class Submitter:
         return await self._api.ask(endpoints.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
 
     async def within_quota(self, draft: Draft) -> Draft:
-        """The usual budget may be more than a tenant can spend in a day. It then becomes a quarter of that."""
+        """Lower the default budget to at most a quarter of what the user's tenant may spend in a day."""
         if not self._api.signs_in or draft.budget_micro != BUDGET_DEFAULT_MICRO:
             return draft
         quotas = (await self._api.ask(access.who_calls, None)).quotas
@@ -354,7 +358,7 @@ class Submitter:
         return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress)
 
     async def _require_members(self, draft: Draft) -> None:
-        """Refuses a job that cannot get the operators that it needs, before anything of its input is sent."""
+        """Refuse a job that cannot get the operators that it needs, before anything of its input is sent."""
         quoted = await self.quote(draft, 0)
         if quoted.error:
             raise error_named(quoted.error, quoted.detail)
@@ -428,13 +432,16 @@ class Submitter:
         return sealed
 
     def _kept_model(self, job: JobId, draft: Draft, terms: ModelTerms) -> KeptModel:
-        """Draws whether this client will run the job again. Nothing that is sent depends on the draw."""
+        """Return the record of a model job, with its input if it is drawn to be run again.
+
+        Nothing that is sent depends on the draw.
+        """
         terms = msgspec.structs.replace(terms, one_in=0) if draft.is_here else terms
         is_kept = is_drawn(self._draw_verifier.identity, job, terms.one_in)
         return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_kept else b"")
 
     def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
-        """Deletes the files of jobs that the node has refused. Keeps them if the node may have taken the jobs."""
+        """Delete the files of jobs that the node has refused. They are kept if the node may have taken the jobs."""
         if not isinstance(fault, (UserError, PeerError)):
             return
         for job in sealed:
@@ -444,8 +451,10 @@ class Submitter:
             self._keyring.forget(key)
 
     async def _send_blobs(self, drafts: Sequence[Draft], sealed: Sequence[SealedJob]) -> tuple[bytes, ...]:
-        """Sends the large blobs that the node lacks, and returns the small ones for the submission itself. Dependencies
-        are always sent alone, because together they might not fit into one submission."""
+        """Send the large blobs that the node lacks, and return the small ones for the submission itself.
+
+        Dependencies are always sent alone, because together they might not fit into one submission.
+        """
         modules = {digest: code for draft in drafts for digest, code in draft.modules.items()}
         if abs(time.time_ns() - self._there_since_ns) > THERE_NS:
             self._there = set()
@@ -486,8 +495,7 @@ class Submitter:
                     pending.pop(job)
 
     async def wrap_when_drawn(self, jobs: Iterable[JobId]) -> list[JobView]:
-        """Returns when each job has its wrapped keys or no longer needs them. Returns the views of the jobs that were
-        never drawn."""
+        """Wrap each job's keys once it is drawn, and return the views of the jobs that no longer needed them."""
         pending = dict.fromkeys(jobs)
         undrawn: list[JobView] = []
         while pending:
@@ -498,8 +506,10 @@ class Submitter:
         return undrawn
 
     async def _wrap_some(self, jobs: list[JobId]) -> dict[JobId, JobView | None]:
-        """Wraps the keys of jobs that have been drawn. The answer has the jobs that need nothing more: None for a job
-        wrapped now, else its view."""
+        """Wrap the keys of the jobs that have been drawn, and return the jobs that need nothing more.
+
+        The value is None for a job that was wrapped now, and otherwise its view.
+        """
         request = JobIds(jobs=tuple(jobs), wait_ms=DRAW_WAIT_MS)
         answer = await self._api.ask(endpoints.draws, request, DRAW_WAIT_MS)
         if answer.draws:
@@ -543,7 +553,10 @@ class Submitter:
             raise refusal
 
     async def _policy_check(self, answer: Draws) -> Callable[[Job, Drawn], None]:
-        """Most homes have no policy, and their jobs do not wait for the rules to load."""
+        """Return a function that checks a draw against the user's policies.
+
+        Most homes have no policy, and their jobs do not wait for the rules to load.
+        """
         try:
             (self.home / POLICIES_FILE).stat()
         except OSError as fault:
@@ -554,8 +567,11 @@ class Submitter:
     def _wrap_all(
         self, answer: Draws, known: dict[JobId, tuple[Job, JobKeys]], require_allowed: Callable[[Job, Drawn], None]
     ) -> tuple[list[JobWraps], dict[JobId, QuorateError], dict[JobId, Drawn]]:
-        """The wrapped keys for each valid draw, the error of each invalid one, and the valid draws whose members must
-        show evidence first."""
+        """Verify the draws and wrap their keys.
+
+        Returns the wraps of the valid draws, the error of each invalid one, and the valid draws whose members must show
+        evidence first.
+        """
         unattested: dict[JobId, Drawn] = {}
         wraps: list[JobWraps] = []
         faults: dict[JobId, QuorateError] = {}
@@ -590,11 +606,11 @@ class Submitter:
         self._finished.update(dict.fromkeys(jobs))
 
     def has_finished(self, job: JobId) -> bool:
-        """Whether this client remembers giving the node everything for `job`. It forgets old jobs."""
+        """Return whether this client remembers giving the node everything for `job`. It forgets old jobs."""
         return job in self._finished
 
     async def _give_up(self, job: JobId) -> None:
-        """Cancels a job whose draw was refused. A dishonest node may ignore this, but it never gets the key."""
+        """Cancel a job whose draw was refused. A dishonest node may ignore this, but it never gets the key."""
         with contextlib.suppress(QuorateError):
             await self._api.ask(endpoints.cancel, JobName(job.hex()))
 
@@ -610,7 +626,7 @@ class ClientParts(NamedTuple):
 
 
 def _is_drawn_for(draft: Draft) -> bool:
-    """Whether the job waits for wrapped keys after its draw."""
+    """Return whether the job waits for wrapped keys after its draw."""
     return draft.tier.wraps_keys and not draft.is_here
 
 
@@ -625,7 +641,7 @@ def _may_shrink_quorum(draft: Draft) -> bool:
 
 
 def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:
-    """Slices of at most BATCH_JOBS drafts and about BATCH_BYTES of input."""
+    """Yield slices of at most BATCH_JOBS drafts and about BATCH_BYTES of input."""
     start = 0
     size = 0
     for at, draft in enumerate(drafts):

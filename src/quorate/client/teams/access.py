@@ -252,7 +252,7 @@ class BlockingAccess(Blocking[Access]):
 
 
 def token_named(text: str) -> access.TokenName:
-    """No secret gets into a URL or an error."""
+    """Return the name or id of the token that `text` gives, so that no secret gets into a URL or an error."""
     bearer = bearer_in(f"Bearer {text}")
     if bearer is None and not is_name(text):
         raise InvalidField(
@@ -264,7 +264,7 @@ def token_named(text: str) -> access.TokenName:
 
 
 def in_range(order: T) -> T:
-    """The node would refuse the same, but as malformed bytes."""
+    """Return the order, or raise InvalidField for a value out of range. The node would only report malformed bytes."""
     try:
         return msgspec.convert(msgspec.to_builtins(order), type(order))
     except msgspec.ValidationError as fault:

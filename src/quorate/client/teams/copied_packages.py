@@ -20,7 +20,10 @@ _START_ANEW = "save the job's files with quorate team files, and use quorate run
 
 
 class OriginalPackages(NamedTuple):
-    """What a native job had. `carried` are the packages among its files, and `code` is the text of its own sources."""
+    """The packages of the native job that is copied.
+
+    `carried` are the packages among its files, and `code` is the text of its own sources.
+    """
 
     lock: EnvironmentLock
     carried: Mapping[str, bytes]
@@ -28,7 +31,10 @@ class OriginalPackages(NamedTuple):
     code: bytes
 
     def lock_for_copy(self, needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
-        """Asks an index only if the new code imports something that the original lacks. Raises a UserError."""
+        """Lock the packages of the copy.
+
+        An index is asked only if the new code imports something that the original lacks. Raises a UserError.
+        """
         (read,) = needs.steps
         files = {**self.carried, **{PACKAGES + path: content for path, content in read.guest_files().items()}}
         kept = LockedPackages(self.lock, tuple(RunFile(*file) for file in files.items()), self.dependencies)
@@ -40,8 +46,10 @@ class OriginalPackages(NamedTuple):
         return kept._replace(versions={one.package: one.version for one in kept.lock.packages})
 
     def _provides(self, module: str) -> bool:
-        """A lock does not name the modules of its packages. If this answer is a wrong yes, the import fails at run
-        time, so no result comes from other packages."""
+        """Guess whether the original has `module`, since a lock does not name the modules of its packages.
+
+        After a wrong yes, the import fails at run time, so no result comes from other packages.
+        """
         if module in sys.stdlib_module_names or module in ("quorate", "__main__") or module in _top_names(self.carried):
             return True
         package = PACKAGE_OF.get(module, module.lower().replace("_", "-"))
@@ -88,8 +96,11 @@ def carried_packages(files: Iterable[RunFile]) -> dict[str, bytes]:
 
 
 def keep_carried_packages(original: Iterable[RunFile], fresh: tuple[RunFile, ...]) -> tuple[RunFile, ...]:
-    """For a copy in WebAssembly, whose packages are all among its files. Return the `fresh` files, with the packages
-    of the original if any of them would differ. Raises MissingPackage if those do not suffice."""
+    """Return the `fresh` files, with the packages of the original if any of them would differ.
+
+    This is for a copy in WebAssembly, whose packages are all among its files. Raises MissingPackage if the original's
+    do not suffice.
+    """
     old = carried_packages(original)
     new = carried_packages(fresh)
     changed = [path for path in new if _top_names([path]) <= _top_names(old) and old.get(path) != new[path]]
@@ -106,5 +117,5 @@ def keep_carried_packages(original: Iterable[RunFile], fresh: tuple[RunFile, ...
 
 
 def _top_names(paths: Iterable[str]) -> set[str]:
-    """A module and its metadata, as in `six.py` and `six-1.17.0.dist-info`, count as one name."""
+    """Return the top-level names of package files. `six.py` and `six-1.17.0.dist-info` count as one name."""
     return {re.split(r"[/.-]", path.removeprefix(PACKAGES))[0] for path in paths}

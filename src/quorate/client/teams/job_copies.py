@@ -45,8 +45,11 @@ SECOND_NS = 10**9
 
 @dataclass(frozen=True, kw_only=True)
 class CopyChanges:
-    """None keeps what the job has. `files` replace those with the same paths, or are added. The budget is
-    the usual one by default, since another person has chosen that of the job."""
+    """The changes to make in a copy of a job.
+
+    None keeps what the job has. `files` replace those with the same paths, or are added. The budget is the usual one by
+    default, since another person has chosen that of the job.
+    """
 
     arguments: Sequence[str] | None = None
     files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
@@ -70,7 +73,10 @@ class _StarterSettings(msgspec.Struct):
 
 @dataclass(frozen=True)
 class OriginalJob:
-    """`input` is plain. `modules` has the program, and then its dependencies. A public job has no `keys`."""
+    """A job with its decrypted `input`.
+
+    `modules` has the program, then its dependencies. A public job has no `keys`.
+    """
 
     job: str
     core: JobCore
@@ -92,7 +98,7 @@ class OriginalJob:
 
     @property
     def files(self) -> dict[str, bytes]:
-        """Those of the user, without packages."""
+        """The user's files, without packages."""
         return _own_files(self.run_input) if self.run_input else {}
 
     @property
@@ -108,7 +114,7 @@ class OriginalJob:
 
     @cached_property
     def run_settings(self) -> RunSettings | None:
-        """A job of the first native edition, or in WebAssembly, has none."""
+        """The job's run settings, or None for a job of the first native edition or in WebAssembly."""
         try:
             return settings_of(self.run_input.workspace) if self.run_input else None
         except (InvalidField, MalformedBytes):
@@ -116,8 +122,10 @@ class OriginalJob:
 
     @cached_property
     def settings(self) -> _StarterSettings:
-        """What the job tells its starter, in the form of a job that carries one. A colleague made these bytes, so they
-        are never run."""
+        """The job's settings, in the form in which a starter file has them.
+
+        A colleague made these bytes, so they are parsed and never run.
+        """
         if settings := self.run_settings:
             first = settings.steps[0]
             parts: dict[str, object] = {"file_times": {one.path: one.modified_ns for one in settings.file_times}}
@@ -133,7 +141,7 @@ class OriginalJob:
 
 
 def require_copyable(core: JobCore) -> None:
-    """These need more of their sender's machine than the job holds."""
+    """Raise PolicyRefused for the kinds of job that need more of their sender's machine than the job holds."""
     for is_one, what in (
         (core.call, "a call of a contract"),
         (core.disputes, "a jury"),
@@ -147,7 +155,7 @@ def require_copyable(core: JobCore) -> None:
 
 
 def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], None] = lambda line: None) -> Draft:
-    """Raises a UserError."""
+    """Return the draft of a copy of `original` with the `changes`. Raises a UserError."""
     core = original.core
     before = original.files
     if changes.input is not None and core.elements > 1:
@@ -211,7 +219,7 @@ def _is_code(path: str, original: OriginalJob) -> bool:
 
 
 def _mark_as_newest(settings: RunSettings, paths: Sequence[str]) -> RunSettings:
-    """With its old time, a replaced file would let `make` keep the results that came from the old content."""
+    """Give `paths` the newest modification time, so that `make` rebuilds what came from their old content."""
     times = {one.path: one.modified_ns for one in settings.file_times}
     if times:
         times |= dict.fromkeys(paths, max(times.values()) + SECOND_NS)
@@ -260,7 +268,7 @@ def _changed(given: RunInput, changes: CopyChanges) -> RunInput:
 
 
 def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: Callable[[str], None]) -> Draft:
-    """Packages and starter follow from a script's code, so other code cannot simply take its place."""
+    """Build the draft again for changed code, because a script's packages and starter follow from its code."""
     files = _own_files(given)
     script = original.script
     settings = original.settings
@@ -345,7 +353,7 @@ def _runtime_name(core: JobCore) -> str:
 
 
 def write_files(files: Mapping[str, bytes], folder: Path) -> None:
-    """Into a new folder. `Workspace` has checked that no path leaves it."""
+    """Write the files into a new folder. `Workspace` has checked that no path leaves it."""
     for path, content in files.items():
         (folder / path).parent.mkdir(parents=True, exist_ok=True)
         (folder / path).write_bytes(content)

@@ -53,8 +53,11 @@ class PostView(msgspec.Struct, frozen=True):
 
 
 class ThreadView(msgspec.Struct, frozen=True):
-    """`unproven` posts were left out, because nothing shows that their authors have signed them for this job.
-    `colleagues` is the word of the node."""
+    """The verified posts about a job.
+
+    `unproven` posts were left out, because nothing shows that their authors have signed them for this job. `colleagues`
+    is the word of the node.
+    """
 
     posts: tuple[PostView, ...]
     unproven: int
@@ -206,7 +209,10 @@ class TeamClient:
         return job
 
     async def _input_keys(self, job: JobId, thread: JobThread) -> JobKeys:
-        """The job commits to the key of its input, so a false one opens nothing."""
+        """Return the keys that open the job's input, from the user's vault or from a share.
+
+        The job commits to the key of its input, so a false one opens nothing.
+        """
         with contextlib.suppress(errors.MissingKey):
             keys = await self._keys.of(job)
             own = grant_key(self._identity)
@@ -265,7 +271,10 @@ def _share_info(job: Job, recipient: NodeId, public: bytes) -> bytes:
 
 
 def _comment_key(keys: JobKeys, author: NodeId, nonce: bytes) -> bytes:
-    """Providers know the other secrets of a job. With the author in it, nobody can sign another's sealed words."""
+    """Derive the key of a comment from the result seed, because providers know the job's other secrets.
+
+    The key depends on the author, so nobody can sign another's sealed comment as their own.
+    """
     return digest("job comment key", keys.result_seed, author, nonce)
 
 

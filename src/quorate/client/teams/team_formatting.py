@@ -1,4 +1,4 @@
-"""The words for the shares, comments and copies of a job."""
+"""Formats the shares, comments and copies of a job for the user."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ def person(did: str, own: str = "") -> str:
 
 
 def deed(post: PostView, own: str) -> str:
+    """Describe who did what in a post. `own` is the user's DID, which is shown as `you`."""
     said = {
         "share": f"shared it with {person(post.subject, own)}",
         "comment": "wrote",

@@ -1,1 +1,1 @@
-"""What makes native code write the same bytes on every machine."""
+"""Makes native code write the same bytes on every machine."""

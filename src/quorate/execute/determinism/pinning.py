@@ -39,7 +39,10 @@ PROCESSOR = (
 
 
 def pinned(command: JailCommand, seed: bytes, edition: int = 1) -> JailCommand:
-    """The same command with the same seed draws the same random numbers. Each edition has its own shim."""
+    """Return the command with the shim, the loader and the settings that make it deterministic.
+
+    The same command with the same seed draws the same random numbers. Each edition has its own shim.
+    """
     shim = _built(f"shim-{edition}.bin")
     files = {SHIM: shim, "/etc/ld.so.preload": f"{SHIM}\n".encode(), SETTINGS: _settings(command, seed)}
     environment: tuple[str, ...] = ENVIRONMENT + (ONE_CORE_ENVIRONMENT if command.limits.cpu_cores == 1 else ())
@@ -59,7 +62,7 @@ def pinned(command: JailCommand, seed: bytes, edition: int = 1) -> JailCommand:
 
 @cache
 def pins_digest(edition: int = 1) -> bytes:
-    """Providers whose pins differ would not agree, so it is part of the runtime's name."""
+    """Return the digest of the pins. It is part of the runtime's name, as providers with other pins would disagree."""
     environment = ENVIRONMENT + ONE_CORE_ENVIRONMENT + IMAGE_ENVIRONMENT
     parts = [_built(f"shim-{edition}.bin"), _built("loader.bin"), environment, _proc_files(1, KIB)]
     return hashlib.sha256(msgspec.msgpack.encode(parts)).digest()
@@ -71,7 +74,7 @@ def _built(name: str) -> bytes:
 
 
 def _settings(command: JailCommand, seed: bytes) -> bytes:
-    """`struct settings` of `c/shim.h`."""
+    """Encode the `struct settings` of `c/shim.h`."""
     cores = command.limits.cpu_cores
     memory_bytes = command.limits.memory_bytes
     numbers = struct.pack("<qqii", command.started_ms * 10**6, memory_bytes, cores, bool(command.image))
@@ -80,7 +83,7 @@ def _settings(command: JailCommand, seed: bytes) -> bytes:
 
 
 def _proc_files(cores: int, memory_bytes: int) -> dict[str, str]:
-    """What libraries read to size their pools and buffers (proc(5))."""
+    """Return the simulated /proc files that libraries read to size their pools and buffers (proc(5))."""
     memory = dict.fromkeys(("MemTotal", "MemFree", "MemAvailable"), memory_bytes // KIB)
     memory |= dict.fromkeys(("Buffers", "Cached", "Active", "Inactive", "SwapTotal", "SwapFree", "Shmem"), 0)
     return {
