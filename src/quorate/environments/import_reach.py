@@ -1,4 +1,4 @@
-"""How surely a run gets to a statement, such as an import."""
+"""Grades how certain it is that a run reaches a statement, such as an import."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class Reach(IntEnum):
-    """What a statement that cannot work means for a run."""
+    """How certain it is that a failing statement stops the run."""
 
     HARMLESS = 0
     """The script catches the error, or never gets there."""

@@ -1,4 +1,4 @@
-"""The options with which a user decides on the versions of a job's interpreter and packages."""
+"""Defines and checks the options that decide on the versions of a job's interpreter and packages."""
 
 from __future__ import annotations
 
@@ -18,14 +18,17 @@ _GIVE_DATE = "pass year, month and day: --as-of 2019-03-01"
 
 
 class UnmetPin(MissingPackage):
-    """A version that the project names cannot be had. No other version and no other runtime may take its place."""
+    """Raised if a version that the project names is unavailable. No other version or runtime may take its place."""
 
 
 class VersionOptions(NamedTuple):
-    """`as_of` (`--as-of`) has a time zone. What the project has not pinned gets the newest version of that time.
+    """The user's options for choosing versions.
+
+    `as_of` (`--as-of`) has a time zone. What the project has not pinned gets the newest version of that time.
     With `nearest` (`--nearest-versions`), a pin that cannot be met gives way to the nearest version that a job can run.
     `packages_from` (`--packages-from`) is the one environment file to read, in place of those that the project has.
-    `python` (`--python-version`) is a minor version of Python that the command names."""
+    `python` (`--python-version`) is a minor version of Python that the command names.
+    """
 
     as_of: datetime | None = None
     nearest: bool = False
@@ -43,7 +46,7 @@ def version_options(as_of: str, nearest: bool, packages_from: Path | None, folde
 
 
 def last_commit_time(folder: Path) -> datetime | None:
-    """Return None if the folder is in no git repository, or if git is not installed."""
+    """Return the time of the last commit, or None if the folder is in no git repository or git is not installed."""
     # Without these settings, the configuration of a stranger's repository could make git start a program,
     # to check a signature or to fetch a missing commit.
     command = ("git", "-c", "log.showSignature=false", "--no-pager", "log", "-1", "--format=%cI")
@@ -64,7 +67,7 @@ def suggest_commit_date(packages: list[str], commit: datetime) -> str:
 
 
 def _moment(text: str, folder: Path) -> datetime:
-    """A date stands for the end of that day in UTC, so that it means the same on every machine."""
+    """Parse the value of `--as-of`. A date means the end of that day in UTC, so it is the same on every machine."""
     if text == "commit":
         if moment := last_commit_time(folder):
             return moment

@@ -19,7 +19,10 @@ OLDEST = (3, 12)
 
 
 class OlderText:
-    """`text` has older syntax. The source `needs` that version of Python. Raises SyntaxError."""
+    """Rewrites Python source into older syntax.
+
+    `text` is the result, and `needs` is the version of Python that the source requires. Raises SyntaxError.
+    """
 
     def __init__(self, source: str) -> None:
         self.needs = OLDEST
@@ -34,13 +37,13 @@ class OlderText:
         self.text = "".join(pieces) + source[at:]
 
     def fill(self, tree: ast.AST) -> None:
-        """Puts the expressions back into the f-strings of the tree of `text`."""
+        """Put the original expressions back into the f-strings of `tree`, which was parsed from `text`."""
         for node in ast.walk(tree):
             if isinstance(node, ast.FormattedValue) and (name := getattr(node.value, "id", "")).startswith(_FIELD):
                 node.value = self._fields[int(name.removeprefix(_FIELD))]
 
     def _rewritten(self, found: re.Match[str]) -> tuple[str, int]:
-        """What stands for the source from the start of `found` on, and up to where."""
+        """Return the older syntax for the construct that starts at `found`, and where it ends in the source."""
         if found["quote"]:
             return self._string(found)
         if found["lazy"]:
@@ -79,7 +82,7 @@ class OlderText:
         raise self._fault("unterminated string literal", found.start())
 
     def _field(self, start: int) -> int:
-        """Reads one field of an f-string, and returns its end."""
+        """Parse one field of an f-string, store its expression, and return where the field ends."""
         at = self._end(start, "}:!")
         try:
             inner = OlderText("(" + self._source[start:at].rstrip().rstrip("=,") + "\n,)")
@@ -99,7 +102,7 @@ class OlderText:
         return at + 1
 
     def _end(self, start: int, ends: str) -> int:
-        """The place of the first of `ends` that stands in no string and in no further bracket."""
+        """Return the position of the first of `ends` that is outside strings and nested brackets."""
         depth = 0
         at = start
         while found := _EXPRESSION.search(self._source, at):

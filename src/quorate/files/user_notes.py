@@ -1,21 +1,21 @@
-"""Notes that need special handling. Any other note is a plain `str`, which a command may delay or leave out."""
+"""Defines the notes that need special handling. Any other is a plain `str`, which a command may delay or omit."""
 
 from __future__ import annotations
 
 
 class ProgressNote(str):
-    """Says why the command is waiting, so it is printed at once."""
+    """A note that says why the command is waiting. It is printed at once."""
 
     __slots__ = ()
 
 
 class ImportantNote(str):
-    """Is about a changed version, a hash, or what leaves this machine, so it is never left out."""
+    """A note about a changed version, a hash, or what leaves this machine. It is never left out."""
 
     __slots__ = ()
 
 
 class WaitingNote(str):
-    """Is of use only to somebody who watches the command, so it is printed only on a terminal."""
+    """A note for somebody who watches the command. It is printed only on a terminal."""
 
     __slots__ = ()

@@ -50,18 +50,18 @@ class Build:
 
     @cached_property
     def time_s(self) -> int:
-        """When the file was built. Most files from before 2018 do not say, and count as older than any date."""
+        """The time of the build. Most files from before 2018 state none, and count as older than any date."""
         built = self.record.timestamp
         return int(built.replace(tzinfo=built.tzinfo or UTC).timestamp()) if built else 0
 
     @cached_property
     def depends(self) -> list[tuple[str, str]]:
-        """The name and the whole specification of each package that it needs."""
+        """The name and the full specification of each dependency."""
         return [(re.split(r"[\s<>=!~\[]", spec, maxsplit=1)[0], spec) for spec in self.record.depends]
 
     @cached_property
     def interpreter(self) -> str:
-        """The name of the interpreter for which this is a package, or nothing."""
+        """The name of the interpreter that this package is a library for, or an empty string."""
         names = {name for name, _ in self.depends}
         if self.name.startswith("r-"):
             return R_BASE if R_BASE in names else ""
@@ -110,7 +110,10 @@ class CondaForge:
         return self._builds[name]
 
     def has_file(self, spec: str, checksum: str) -> bool:
-        """Whether a build that matches has this MD5 or SHA-256. A build may exist in both formats of archives."""
+        """Return whether a build that matches has this MD5 or SHA-256.
+
+        A build may exist in both formats of archives.
+        """
         query = self._gateway.query(
             [self._channel],
             _SUBDIRS,
@@ -124,7 +127,10 @@ class CondaForge:
         return bytes.fromhex(checksum) in stated or not all(stated)
 
     def solve(self, specs: Sequence[str], constraints: Sequence[str], fixed: Sequence[Build]) -> list[Build] | None:
-        """Return None if there is no solution. The `fixed` builds are taken without a look at what they need."""
+        """Return the builds that meet the specifications and constraints, or None if there is no solution.
+
+        The `fixed` builds are taken as they are, and their dependencies are ignored.
+        """
         machine = [
             rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))
             for name, version in _MACHINE.items()
@@ -153,7 +159,7 @@ class CondaForge:
         return [given.get(record.name.normalized) or Build(record) for record in records]
 
     def describe(self, build: Build) -> CondaPackage:
-        """Return the entry of a lock. An old file whose SHA-256 the channel does not state is downloaded for it."""
+        """Return the lock entry for a build. Download the file to hash it if the channel states no SHA-256."""
         record = build.record
         package = CondaPackage(record.subdir, record.file_name, record.sha256 or bytes(32), record.size or 0)
         if record.sha256:
@@ -197,7 +203,10 @@ def _connect_to(mirror: str) -> tuple[str, Any]:
 
 
 def _make_private_cache() -> Path:
-    """rattler stores the address of each list that it has fetched, and a mirror may have a token in its path."""
+    """Create a cache folder for rattler that only the user can read, and return it.
+
+    rattler stores the address of each list that it has fetched, and a mirror may have a token in its path.
+    """
     folder = cache_folder() / "conda-forge"
     with suppress(OSError):  # rattler reports a folder that it cannot use
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)

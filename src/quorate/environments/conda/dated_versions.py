@@ -46,7 +46,10 @@ class DatedVersions:
         self._bounded: set[str] = set()
 
     def choose_interpreter(self, allowed: Sequence[Build], packages: Collection[str]) -> None:
-        """Fix the minor version of the date among the `allowed` builds, or the nearest one that has the `packages`."""
+        """Pin the interpreter to the minor version of the date, or to the nearest that has the `packages`.
+
+        Only the `allowed` builds are considered.
+        """
         name = allowed[0].name
         times = release_times(self._channel.builds_of(name), by_minor=True)
         last_builds = {build.minor: build for build in allowed}
@@ -65,7 +68,7 @@ class DatedVersions:
         self._search.grant_what_fits([Wish(name, [f"{name} {minors[place]}.*" for place in ranked])])
 
     def bound_packages(self, interpreter: str, named: Sequence[str]) -> None:
-        """Bound the `named` packages first, and then the packages for the interpreter that they bring."""
+        """Limit the `named` packages to the versions of the date, then their dependencies for the interpreter."""
         due = [name for name in named if name in self._search.solution]
         for _ in range(ROUNDS_MAX + 1):
             solution = self._search.solution
@@ -76,7 +79,7 @@ class DatedVersions:
             due = sorted(self._search.solution)
 
     def is_later(self, build: Build) -> bool:
-        """Whether this version, or this minor version of an interpreter, did not exist on the date."""
+        """Return whether the build's version (for an interpreter, its minor version) appeared after the date."""
         by_minor = not build.interpreter
         times = release_times(self._channel.builds_of(build.name), by_minor=by_minor)
         return times.get(build.minor if by_minor else build.version, 0) > self._time_s

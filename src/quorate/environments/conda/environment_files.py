@@ -32,8 +32,11 @@ _ADDRESS = re.compile(
 
 
 class EnvironmentFile(NamedTuple):
-    """`channels` has the short name of each channel that the file names. An explicit file lists the exact files of an
-    environment for Linux on x86-64, which conda installs without solving. `variables` are set on activation."""
+    """The parsed contents of a conda environment file.
+
+    `channels` has the short name of each channel that the file names. An explicit file lists the exact files of an
+    environment for Linux on x86-64, which conda installs without solving. `variables` are set on activation.
+    """
 
     path: Path
     requirements: tuple[Requirement, ...]
@@ -48,7 +51,7 @@ class EnvironmentFile(NamedTuple):
 
 
 def read_environment_file(path: Path) -> EnvironmentFile:
-    """Raises a UserError if the file cannot be read or has another form."""
+    """Parse an environment.yml or a conda package list. Raise a UserError if it is unreadable or malformed."""
     text = read_text(path, path.name, FILE_BYTES_MAX)
     is_yaml = path.suffix.lower() in (".yml", ".yaml") and not is_conda_list(text)
     return _read_yaml(path, text) if is_yaml else _read_list(path, text)
@@ -103,7 +106,10 @@ def _parse_yaml(text: str, name: str) -> dict[str, object]:
 
 
 def _require_few_repetitions(document: object, file_characters: int, name: str) -> None:
-    """An alias repeats a part of the file, so a small file can stand for millions of lines."""
+    """Raise InvalidField if YAML aliases expand the document too much.
+
+    An alias repeats a part of the file, so a small file can stand for millions of lines.
+    """
     due = [document]
     size = 0
     while due:
@@ -164,7 +170,7 @@ def _read_list(path: Path, text: str) -> EnvironmentFile:
 
 
 def _short_names(channels: list[str]) -> tuple[str, ...]:
-    """A channel may be written as an address, which may hold a password. Only its name is kept."""
+    """Return the distinct short names of the channels. An address is not kept, as it may hold a password."""
     names = []
     for channel in channels:
         parts = [part for part in channel.partition("/label/")[0].split("/") if part and not _SUBDIR.fullmatch(part)]

@@ -1,4 +1,4 @@
-"""What the code of one language other than Python needs from conda-forge."""
+"""Describes what the code of one language other than Python needs from conda-forge."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from quorate.environments.conda.requirement import Requirement
 
 
 class InterpreterNeeds:
-    """Asks for an interpreter without packages. A language that has packages overrides the methods.
+    """The conda needs of one language: by default only its interpreter. A language with packages overrides the methods.
 
     `title` is the name of the language, and `package` that of its interpreter on conda-forge. `is_in_environment` says
     whether the project's environment file lists either the interpreter or one of its packages.

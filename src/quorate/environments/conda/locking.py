@@ -31,7 +31,10 @@ __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
 def lock_conda(
     project: CondaProject, needs: CondaNeeds, options: VersionOptions, note: Callable[[str], None]
 ) -> CondaLock:
-    """Raises UnmetPin or another UserError, or a WorldError if the channel does not answer."""
+    """Lock the conda packages that the project declares and the job needs.
+
+    Raises UnmetPin or another UserError, or a WorldError if the channel does not answer.
+    """
     job = _CondaJob(project, needs, options)
     question = job.question()
     if all(one.need == "constraint" for one in question.requirements):
@@ -51,7 +54,10 @@ def lock_conda(
 
 
 class _CondaJob:
-    """`requirements` has one for each package, in the order in which the job names them."""
+    """Collects the conda requirements of one job, and reports on the solver's answer.
+
+    `requirements` has one entry for each package, in the order in which the job names them.
+    """
 
     def __init__(self, project: CondaProject, needs: CondaNeeds, options: VersionOptions) -> None:
         self._project = project
@@ -125,7 +131,7 @@ class _CondaJob:
                 yield f"{one.source or 'dependencies'}: {reason}; the job fails if it needs that"
 
     def _choose_environment(self) -> EnvironmentFile | None:
-        """An environment file counts unless it is only for a language that the job does not use."""
+        """Return the project's environment file, unless it is only for a language that the job does not use."""
         environment = self._project.environment
         needs = self._needs
         if environment is None:
@@ -172,7 +178,10 @@ class _CondaJob:
         return Requirement(PYTHON, version.replace(" ", ""), source=self._needs.python_from)
 
     def _with_python(self, declared: list[Requirement]) -> list[Requirement]:
-        """The caller has weighed all files that name a version of Python, so its choice wins over the file's."""
+        """Return the `declared` requirements plus those for Python and its packages.
+
+        The caller has weighed all files that name a version of Python, so its choice overrides the environment file.
+        """
         needs = self._needs
         source = "the list for pip"
         wanted = list(declared)

@@ -1,4 +1,4 @@
-"""What a job needs from conda-forge, and what was locked for it."""
+"""Defines what a job needs from conda-forge, and what was locked for it."""
 
 from __future__ import annotations
 
@@ -12,15 +12,18 @@ if TYPE_CHECKING:
 
 
 class CondaNeeds(NamedTuple):
-    """`python` is a version such as `3.8` or `3.8.5`, or a range such as `>=3.8,<3.11`, and `python_from` is the file
-    that asks for it. Unless `is_python_required`, it only constrains a Python that another package brings.
+    """What a job needs from conda-forge.
+
+    `python` is a version such as `3.8` or `3.8.5`, or a range such as `>=3.8,<3.11`, and `python_from` is the file that
+    asks for it. Unless `is_python_required`, it only constrains a Python that another package brings.
 
     Python packages have their names on PyPI. The `python_packages` are added if an environment file governs Python and
     conda-forge has them. `python_pins` are exact versions that must come from conda-forge, because they have no wheel.
     `python_constraints` are exact versions that hold if conda brings the package.
 
-    `interpreters` has the needs of the job's other languages, such as R. Shell scripts and Makefiles seem to
-    start the `programs`; that is None if the job has no such file."""
+    `interpreters` has the needs of the job's other languages, such as R. Shell scripts and Makefiles seem to start the
+    `programs`; that is None if the job has no such file.
+    """
 
     python: str = ""
     is_python_required: bool = False
@@ -33,11 +36,14 @@ class CondaNeeds(NamedTuple):
 
 
 class CondaLock(NamedTuple):
-    """`packages` are sorted by name. `python` is the full version of the Python among them, if there is one.
+    """The conda packages that were locked for a job.
+
+    `packages` are sorted by name. `python` is the full version of the Python among them, if there is one.
     `distributions` has the version of each Python package among them by its normalised name on PyPI.
 
     `summary` has lines for the start of the command's output: one for `python` if an environment file governs it, one
-    for each other language, and one for further `programs`. The `warnings` must never be left out."""
+    for each other language, and one for further `programs`. The `warnings` must never be left out.
+    """
 
     packages: tuple[CondaPackage, ...] = ()
     python: str = ""

@@ -19,7 +19,7 @@ ALTERNATIVES_MAX = 12
 
 
 class PinnedVersions:
-    """Grants the requirements that are not optional. `nearest` is `--nearest-versions`."""
+    """Adds the requirements that are not optional to a search. `nearest` is `--nearest-versions`."""
 
     def __init__(self, search: Search, requirements: Sequence[Requirement], nearest: bool) -> None:
         self._search = search
@@ -27,7 +27,10 @@ class PinnedVersions:
         self._nearest = nearest
 
     def grant(self) -> None:
-        """Raises UnmetPin, or MissingPackage if no version of a required package will do."""
+        """Add all requirements to the search.
+
+        Raises UnmetPin, or MissingPackage if no version of a required package fits.
+        """
         requirements = list(self._requirements.values())
         for one in requirements:
             if one.need == "required" and not self.usable_builds(one.name):
@@ -66,7 +69,10 @@ class PinnedVersions:
         return Wish(one.name, [one.spec] if exists else [], one.need != "constraint")
 
     def _flexible_wish(self, one: Requirement) -> Wish:
-        """The version is the pin. Another build of it may stand in for one that conda-forge lacks."""
+        """Return a wish for the pinned version that accepts another build if the named one is unavailable.
+
+        With `--nearest-versions`, it also accepts other versions.
+        """
         builds = self._fitting_builds(one.name)
         specs = [one.spec] if "*" in one.build else list(dict.fromkeys([one.spec, one.version_spec]))
         if one.need != "constraint" or self._nearest:

@@ -24,13 +24,16 @@ _ENVIRONMENTS = ("environment.yml", "environment.yaml")
 
 
 class CondaProject(NamedTuple):
-    """`files_read` are the files that this package takes care of. `python_source` is the environment file, if it
-    governs Python. Then `python` is its specification of the version, such as `3.8.*`, `==3.8.5`, `>=3.7` or nothing,
-    and `pip_sections` has the lines for pip of each environment file. Their paths are relative to that file's folder.
+    """The conda environment and the language-specific files that a project declares.
+
+    `files_read` are the files that this package takes care of. `python_source` is the environment file, if it governs
+    Python. Then `python` is its specification of the version, such as `3.8.*`, `==3.8.5`, `>=3.7` or nothing, and
+    `pip_sections` has the lines for pip of each environment file. Their paths are relative to that file's folder.
 
     `language_files` has the files that only one language reads, such as renv.lock, by the name of that language. They
     are parsed only for a job with such code, so that a fault in them does not stop other jobs. `folder` is the nearest
-    folder that was searched."""
+    folder that was searched.
+    """
 
     files_read: tuple[Path, ...] = ()
     python_source: Path | None = None
@@ -55,7 +58,10 @@ class CondaProject(NamedTuple):
 
 
 def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> CondaProject:
-    """Search `folders`, the nearest first. Raises a UserError if the environment file cannot be read."""
+    """Find and read the project's conda and R files in `folders`, the nearest first.
+
+    Raises a UserError if the environment file cannot be read.
+    """
     if chosen := options.packages_from:
         r_files: tuple[Path, ...] = (chosen,) if is_for_r(chosen) else ()
         is_environment = chosen.suffix.lower() in (".yml", ".yaml") or _is_conda_list(chosen)
@@ -95,7 +101,10 @@ def _find_environments(files: dict[str, Path]) -> list[Path]:
 
 
 def _merge_files(files: Sequence[EnvironmentFile]) -> EnvironmentFile | None:
-    """A list of exact packages comes first. The other files add what it lacks, and `locking` compares their pins."""
+    """Merge the environment files into one, or return None if there are none.
+
+    A list of exact packages comes first. The other files add what it lacks, and `locking` compares their pins.
+    """
     if not files:
         return None
     first, *others = files
@@ -110,7 +119,10 @@ def _merge_files(files: Sequence[EnvironmentFile]) -> EnvironmentFile | None:
 
 
 def _governs_python(environment: EnvironmentFile) -> bool:
-    """A file that has only R and programs says nothing about Python. Any other package is likely to be for Python."""
+    """Return whether the environment file decides on Python and its packages.
+
+    A file with only R and programs does not. Any other package is assumed to be for Python.
+    """
     names = [one.name for one in environment.requirements]
     if environment.pip_lines or PYTHON in names:
         return True

@@ -1,4 +1,4 @@
-"""A question to the solver, and its answer."""
+"""Defines the input and the output of the conda solver."""
 
 from __future__ import annotations
 
@@ -9,12 +9,15 @@ from quorate.model.environment_lock import CondaPackage
 
 
 class Question(msgspec.Struct, frozen=True):
-    """There is one requirement for each name. `python_if_brought` is the version that Python must have if another
-    package needs it. `times_s` has, by interpreter, the time whose versions are taken where nothing is pinned.
+    """The input of the conda solver.
+
+    There is one requirement for each name. `python_if_brought` is the version that Python must have if another package
+    needs it. `times_s` has, by interpreter, the time whose versions are taken where nothing is pinned.
 
     `may_be_foreign` says that the requirements are an export of an environment that may have had Anaconda's builds.
-    With `is_explicit`, they name the exact files of a working environment. `recorded_r` has the minor version of R
-    that saved each notebook, by its path."""
+    With `is_explicit`, they name the exact files of a working environment. `recorded_r` has the minor version of R that
+    saved each notebook, by its path.
+    """
 
     requirements: tuple[Requirement, ...]
     python_if_brought: Requirement | None = None
@@ -26,9 +29,12 @@ class Question(msgspec.Struct, frozen=True):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """`for_python` names the packages that are for Python, and `unfitting` the optional ones that exist but were left
-    out. `released_s` says when conda-forge first had the chosen
-    version of each package that was asked for. With `has_other_builds`, some build that a pin names was not taken."""
+    """The packages that the conda solver has chosen.
+
+    `for_python` names the packages that are for Python, and `unfitting` the optional ones that exist but were left out.
+    `released_s` says when conda-forge first had the chosen version of each package that was asked for. With
+    `has_other_builds`, some build that a pin names was not taken.
+    """
 
     packages: tuple[CondaPackage, ...]
     for_python: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""One request for a conda package, and the syntax in which environment files write it."""
+"""Defines a requirement for a conda package, and parses and merges such requirements."""
 
 from __future__ import annotations
 
@@ -23,10 +23,13 @@ _VERSION_AND_BUILD = re.compile(rf"(?P<version>{_TERM}(?:[,|]{_TERM})*)(?:[= ](?
 
 
 class Requirement(msgspec.Struct, frozen=True):
-    """`version` is a version specification of conda, such as `==1.0.3` or `3.8.*`. `source` is the file or the line
-    that asks for the package, and `label` is the name that it has there, if that is not `name`. `checksum` is an MD5
-    or a SHA-256 in hexadecimal. If conda-forge lacks the package, the user is told `if_missing`, unless it is empty.
-    With `is_from_pypi`, the name is that of a Python package, and counts only if it is one on conda-forge too."""
+    """A request for one conda package.
+
+    `version` is a version specification of conda, such as `==1.0.3` or `3.8.*`. `source` is the file or the line that
+    asks for the package, and `label` is the name that it has there, if that is not `name`. `checksum` is an MD5 or a
+    SHA-256 in hexadecimal. If conda-forge lacks the package, the user is told `if_missing`, unless it is empty. With
+    `is_from_pypi`, the name is that of a Python package, and counts only if it is one on conda-forge too.
+    """
 
     name: str
     version: str = ""
@@ -63,7 +66,7 @@ class Requirement(msgspec.Struct, frozen=True):
 
     @property
     def is_exact(self) -> bool:
-        """Whether it names one version, or all that begin in one way."""
+        """Whether the requirement names one version, or one prefix such as `3.8.*`."""
         return bool(re.fullmatch(r"==[\w.+!]+|[\w.+!]+\.\*", self.version))
 
 
@@ -83,7 +86,10 @@ def parse_requirement(text: str, source: str) -> tuple[str, Requirement]:
 
 
 def _normalise_version(version: str, build: str) -> str:
-    """In conda, `=1.2` means any version 1.2.x, unless a build follows. A version without an operator is exact."""
+    """Rewrite a conda version as `==1.2` or `1.2.*`, unless it is a range.
+
+    In conda, `=1.2` means any version 1.2.x, unless a build follows. A version without an operator is exact.
+    """
     plain = re.fullmatch(r"(={0,2})([\w.+!]*?)(\.?\*)?", version)
     if not plain:
         return re.sub(r"^=(?=[^=])", "", version)
@@ -108,7 +114,7 @@ def merge_requirements(requirements: Iterable[Requirement]) -> dict[str, Require
 
 
 def disagree(first: Requirement, second: Requirement) -> bool:
-    """Whether both name a version, and no version is both. Ranges are left to the solver."""
+    """Return whether both requirements are exact and no version satisfies both. Ranges are left to the solver."""
     if not (first.is_exact and second.is_exact):
         return False
     shorter, longer = sorted((first, second), key=lambda one: len(_parts_of(one)))

@@ -17,8 +17,11 @@ _ONLY_CPYTHON = 'python_abi[build="^.*_cp3[0-9]+m?$"]'
 
 
 class Wish(NamedTuple):
-    """`specs` are the specifications that would do, the best first. Without `installs`, the wish only constrains the
-    package in case another one needs it."""
+    """A request for one package, with alternative specifications.
+
+    `specs` are the specifications that would do, the best first. Without `installs`, the wish only constrains the
+    package in case another one needs it.
+    """
 
     name: str
     specs: Sequence[str]
@@ -26,7 +29,10 @@ class Wish(NamedTuple):
 
 
 class Search:
-    """`solution` has the builds that meet all wishes granted so far, and `roots` the packages that they install."""
+    """A solution that grows as wishes are granted.
+
+    `solution` has the builds that meet all wishes granted so far, and `roots` the packages that they install.
+    """
 
     def __init__(self, channel: CondaForge, fixed: Sequence[Build] = ()) -> None:
         self.channel = channel
@@ -53,8 +59,10 @@ class Search:
         return True
 
     def grant_each(self, wishes: Sequence[Wish]) -> Iterator[Wish]:
-        """Grant the wishes in their order, and yield those for which no specification fits. Halving the list finds
-        the few that conflict with few solves."""
+        """Grant the wishes in order, and yield those for which no specification fits.
+
+        The list is bisected, so finding a few conflicts takes only a few solves.
+        """
         if len(wishes) == 1:
             if not any(self.grant_all([wishes[0]._replace(specs=[spec])]) for spec in wishes[0].specs):
                 yield wishes[0]
@@ -63,7 +71,7 @@ class Search:
             yield from self.grant_each(wishes[len(wishes) // 2 :])
 
     def grant_what_fits(self, wishes: Sequence[Wish]) -> list[str]:
-        """Return the names of the packages whose wishes were not granted."""
+        """Grant each wish that fits, and return the names of the packages whose wishes do not."""
         impossible = [wish.name for wish in wishes if not wish.specs]
         return impossible + [wish.name for wish in self.grant_each([wish for wish in wishes if wish.specs])]
 

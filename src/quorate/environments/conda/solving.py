@@ -1,4 +1,4 @@
-"""Answers a question: the pins come first, then the R of a notebook, then the date, then what is optional."""
+"""Solves a conda question, in this order of priority: pins, a notebook's R, the date, optional packages."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _FOR_BINDINGS = (PYTHON, "python_abi", "numpy", "packaging", "setuptools")
 
 
 def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
-    """Raises a UserError, or a WorldError if the channel does not answer."""
+    """Choose the packages that answer the question. Raise a UserError, or a WorldError if the channel fails."""
     python = question.python_if_brought
     for one in (*question.requirements, *([python] if python else [])):
         if not is_valid_spec(one.spec):
@@ -97,8 +97,11 @@ class _Solver:
         )
 
     def _match_pypi_names(self, requirements: Sequence[Requirement]) -> Iterator[Requirement]:
-        """PyPI takes `-` and `_` for the same, and conda does not. A constraint on a package of PyPI says nothing about
-        a C library with the same name."""
+        """Yield the requirements, with names from PyPI respelled as conda-forge has them.
+
+        PyPI treats `-` and `_` as equal, and conda does not. A PyPI name that is no Python package on conda-forge is
+        dropped unless it is required, because it may belong to a C library there.
+        """
         names = {one.name for one in requirements}
         for one in requirements:
             other = replace(one, name=one.name.replace("-", "_"))
@@ -110,12 +113,19 @@ class _Solver:
                 yield one
 
     def _lacks_system_packages(self) -> bool:
-        """An export that lists conda-forge and Anaconda's channels shows only by its versions whose builds it had."""
+        """Return whether conda-forge lacks a build of a system package that the project declares.
+
+        If an export lists both conda-forge and Anaconda's channels, only this shows whose builds it had.
+        """
         pins = (one for one in self._requirements if is_system_package(one.name) and one.need == "declared")
         return not all(any(build.matches(one.spec) for build in self._channel.builds_of(one.name)) for one in pins)
 
     def _listed_files(self) -> Iterator[Build]:
-        """The channel corrects what old packages need, so the solver may reject an explicit list that conda takes."""
+        """Check the listed hashes, and yield the builds of an explicit list if the channel has them all.
+
+        These bypass the solver. The channel patches the dependencies of old packages, so the solver may reject an
+        explicit list that conda accepts.
+        """
         listed = [one for one in self._requirements if one.build and one.need != "optional"]
         found = [[build for build in self._channel.builds_of(one.name) if build.matches(one.spec)] for one in listed]
         for one, builds in zip(listed, found, strict=True):
@@ -137,8 +147,10 @@ class _Solver:
         return allowed or [self._search.solution[interpreter]]
 
     def _choose_recorded_r(self, pins: PinnedVersions) -> bool:
-        """Fix the R of the first notebook, or the next one that has the packages that the code names. Return whether
-        there is such a version."""
+        """Pin R to the first notebook's version, or to the next one that has the packages that the code names.
+
+        Returns whether a version was pinned.
+        """
         recorded = _split_minor(next(iter(self._question.recorded_r.values())))
         minors = dict.fromkeys(build.minor for build in self._allowed_builds(R_BASE, pins))
         wishes = [Wish(R_BASE, [f"{R_BASE} {minor}.*"]) for minor in minors if _split_minor(minor) >= recorded]
@@ -148,8 +160,10 @@ class _Solver:
         return any(map(self._search.grant_all, attempts))
 
     def _add_optional(self) -> None:
-        """An optional package must not take the job back to old versions. But the newest R often lacks packages that
-        the one before it has, so a package that the code names may move the job there."""
+        """Add the optional packages that fit without forcing old versions on the job.
+
+        The newest R often lacks packages, so a package that the code names may move the job to the previous R.
+        """
         search = self._search
         optional = [one for one in self._requirements if one.need == "optional" and self._is_candidate(one)]
         if R_BASE in search.roots and R_BASE not in self._dated:
@@ -166,12 +180,18 @@ class _Solver:
         )
 
     def _is_candidate(self, one: Requirement) -> bool:
-        """A name on PyPI may belong to something else on conda-forge, such as a C library."""
+        """Return whether conda-forge has the package.
+
+        A name from PyPI must be a Python package there too, and not something else such as a C library.
+        """
         builds = self._channel.builds_of(one.name)
         return bool(builds) and (not one.is_from_pypi or any(build.interpreter == PYTHON for build in builds))
 
     def _needed_builds(self, skipped_by_libraries: Sequence[str]) -> dict[str, Build]:
-        """R asks for compilers only to build further packages. The libraries that they need stay."""
+        """Return the builds of the requested packages and of their dependencies, without compilers.
+
+        R needs compilers only to build further packages. The libraries that the compilers need are kept.
+        """
         solution = self._search.solution
         due = set(self._search.roots)
         needed = dict[str, Build]()

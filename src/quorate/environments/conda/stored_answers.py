@@ -22,7 +22,10 @@ FORMAT = 2
 
 
 def answer_question(question: Question, note: Callable[[str], None]) -> Answer:
-    """Raises a UserError, or a WorldError if the channel does not answer."""
+    """Return the stored answer to the question, or solve it and store the answer.
+
+    Raises a UserError, or a WorldError if the channel does not answer.
+    """
     path = cache_folder() / "locks" / f"conda-{_key_of(question)}.json"
     with suppress(OSError, msgspec.MsgspecError, UserError):
         return msgspec.json.decode(path.read_bytes(), type=Answer)
@@ -41,7 +44,10 @@ def _solve(question: Question, note: Callable[[str], None]) -> Answer:
 
 
 def _key_of(question: Question) -> str:
-    """The line on which a script loads a package does not count, so that an edit elsewhere keeps the versions."""
+    """Return the cache key of a question.
+
+    The line on which a script loads a package is left out, so that an edit elsewhere keeps the versions.
+    """
     requirements = tuple(
         replace(one, source=one.source if one.version else "", if_missing=one.if_missing and "reported")
         for one in question.requirements

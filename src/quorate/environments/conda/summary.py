@@ -1,4 +1,4 @@
-"""Words the lines that tell the user what was chosen from conda-forge."""
+"""Formats the lines that tell the user what was chosen from conda-forge."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is known about the conda packages that are neither for Python nor for R: programs, compilers and libraries."""
+"""Classifies the conda packages that are neither for Python nor for R: programs, compilers and libraries."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def is_compiler(name: str) -> bool:
 
 
 def is_for_other_system(name: str) -> bool:
-    """Whether the package exists only to make programs run on macOS or Windows."""
+    """Return whether the package exists only to make programs run on macOS or Windows."""
     return bool(_OF_OTHER_SYSTEMS.fullmatch(name))
 
 
@@ -87,7 +87,7 @@ def is_unusable(name: str) -> bool:
 
 
 def is_system_package(name: str) -> bool:
-    """Whether the package is in an exported environment because of the way in which the others were built."""
+    """Return whether the package is a compiler, a system library or another by-product of how others were built."""
     return any(pattern.fullmatch(name) for pattern in (_COMPILERS, _OF_OTHER_SYSTEMS, _OF_ANACONDA, _LIBRARIES))
 
 
@@ -100,7 +100,7 @@ def is_program_or_library(name: str) -> bool:
 
 
 def is_export(requirements: Sequence[Requirement]) -> bool:
-    """Whether conda wrote the list. People do not pin several system libraries by hand."""
+    """Return whether conda seems to have exported the list. People do not pin several system libraries by hand."""
     return sum(one.is_exact and bool(_LIBRARIES.fullmatch(one.name)) for one in requirements) >= EXPORT_LIBRARIES_MIN
 
 

@@ -1,25 +1,16 @@
-"""Reads what a project declares, for both lanes, and chooses the pure Python packages that travel with a script in
-WebAssembly. The package `native` locks those of native jobs. No code of a package runs on this machine.
+"""Reads what a project declares about its Python and its packages, for native jobs and for WebAssembly.
 
-    choice           the way in: decides what a script needs
-    collector        collects the packages of one job from the sources below
-    importing_script the script that they are for
-    inline_metadata  what the script declares in its `# /// script` block
-    project          what pyproject.toml, requirements.txt and a Pipfile declare
-    poetry_syntax    Poetry's versions and conditions in the standard form
-    lock_files       the versions, origins and hashes in a lock file
-    python_requests  the versions of Python that a project asks for
-    project_files    all files of a project that count, and those that do not
-    pin_checks       whether a runtime in WebAssembly honours them
-    environments     where the user's Pythons keep their packages
-    installed        packages from there
-    wheels           packages from pip's index, and their cache
-    sdists           those of them that have only a source archive
-    uv_settings      pip's settings as options and variables of uv
-    resolution       the versions that fit each other and a runtime
-    known            well-known packages by their imports, and what they import only when it is used
-    package          what all of these know of one package
+The packages `wheels` and `pure` then choose the files. No code of a package runs on this machine.
 
-A small script must not wait for `packaging` or `resolvelib`. So `choice`, `project` and `environments` import the
-others only when they need them.
+    project_files      all files of a project that count, and those that do not
+    project            what pyproject.toml, requirements.txt and a Pipfile declare
+    inline_metadata    what a script declares in its `# /// script` block
+    poetry_syntax      Poetry's versions and conditions in the standard form
+    lock_files         the versions, origins and hashes in a lock file
+    python_requests    the versions of Python that a project asks for
+    local_pythons      where the user's Pythons keep their packages
+    uv_settings        pip's settings as options and variables of uv
+    known_packages     well-known packages by their imports, and what they import only when it is used
+
+A small script must not wait for `packaging` or `resolvelib`, so they are imported only when they are needed.
 """

@@ -1,5 +1,8 @@
-"""Environment variables in the addresses of a project. They may hold secrets, which go to the host that the address
-names. So they are expanded only in those files, and in that form, in which the file's own tool expands them."""
+"""Expands environment variables in the addresses of a project.
+
+They may hold secrets, which go to the host that the address names. So they are expanded only in those files, and in
+that form, in which the file's own tool expands them.
+"""
 
 from __future__ import annotations
 
@@ -20,5 +23,5 @@ def expand_like_pipenv(text: str) -> str:
 
 
 def hide_variables(address: str) -> str:
-    """Return the same address in a form in which uv, which reads it from a requirements file, finds no variable."""
+    """Escape `${` in a remote address, so that uv expands no variable when it reads it from a requirements file."""
     return address.replace("${", "$%7B") if re.search(r"(?<!file)://", address) else address

@@ -22,12 +22,12 @@ class _Block(msgspec.Struct, rename="kebab"):
 
 
 def declared(path: str, source: bytes) -> tuple[list[Requirement], SpecifierSet]:
-    """The packages and the versions of Python that the block asks for."""
+    """Return the packages and the versions of Python that the script's block asks for."""
     return _read(path, source)[:2]
 
 
 def uv_table(path: str, source: bytes) -> Any:
-    """The block's [tool.uv], unchecked."""
+    """Return the block's [tool.uv] table, without validating it."""
     return _read(path, source)[2]
 
 

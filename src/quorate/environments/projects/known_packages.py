@@ -1,4 +1,7 @@
-"""Well-known packages. Only these are fetched because of an import alone: any other name may belong to a stranger."""
+"""Lists well-known packages by the modules that they provide.
+
+Only these are fetched because of an import alone: any other name may belong to a stranger.
+"""
 
 from __future__ import annotations
 
@@ -145,6 +148,7 @@ _ENGINE = re.compile(r"""(?:(?:engine|backend|flavor) ?= ?["']|["'](?=html5lib))
 
 
 def imported_on_demand(modules: Collection[str], code: str) -> list[str]:
+    """Return the further modules that the imported libraries are likely to load when they run `code`."""
     found = set(modules).union(PACKAGE_OF.keys() & _ENGINE.findall(code))
     for users, words, needed in _ON_DEMAND:
         if found.intersection(users.split()) and re.search(words, code):

@@ -16,8 +16,11 @@ from quorate.environments.projects.project import folders_above, is_own_checkout
 
 
 class Environment:
-    """`sites` are the folders of one Python, in the order in which it searches them. An environment that the user
-    has activated, or that lies in the project, has a `name` for messages and the minor version of its `python`."""
+    """The import folders of one of the user's Pythons.
+
+    `sites` are the folders of one Python, in the order in which it searches them. An environment that the user has
+    activated, or that lies in the project, has a `name` for messages and the minor version of its `python`.
+    """
 
     def __init__(self, sites: list[Path], name: str = "", python: str = "") -> None:
         self._sites = sites
@@ -43,7 +46,7 @@ class Environment:
         return found
 
     def place_of(self, module: str) -> Path | None:
-        """The file or folder of a top-level module. A folder without __init__.py comes last, as in Python."""
+        """Return the file or folder of a top-level module. A folder without __init__.py comes last, as in Python."""
         for folder in self.folders:
             if os.path.isfile(folder / module / "__init__.py"):
                 return folder / module
@@ -54,7 +57,7 @@ class Environment:
         return next(filter(os.path.exists, [*mapped, *(folder / module for folder in self.folders)]), None)
 
     def _mapped(self, module: str) -> Iterator[Path]:
-        """setuptools writes the places of an editable install into a module."""
+        """Yield the paths to which setuptools' finders for editable installs map the module."""
         for finder in (path for folder in self.folders for path in folder.glob("__editable___*_finder.py")):
             found = re.search(r"(?m)^MAPPING\b[^=]*= (\{.*\})$", text_of(finder))
             with suppress(ValueError, SyntaxError, KeyError, TypeError):
@@ -62,7 +65,7 @@ class Environment:
 
 
 def text_of(path: Path) -> str:
-    """Empty if the file cannot be read."""
+    """Return the text of a file, or an empty string if it cannot be read."""
     try:
         return path.read_text("utf-8", "replace")
     except OSError:
@@ -70,12 +73,18 @@ def text_of(path: Path) -> str:
 
 
 def is_from_index(record: Path) -> bool:
-    """For the .dist-info of a package. conda leaves the folder of its build where others record a direct install."""
+    """Return whether the package with this .dist-info was installed from an index or by conda.
+
+    conda records its build folder in direct_url.json, which otherwise marks a direct install.
+    """
     return not os.path.isfile(record / "direct_url.json") or text_of(record / "INSTALLER").strip() == "conda"
 
 
 def environments(folder: Path, *, is_running: bool = False) -> list[Environment]:
-    """Those that may run a script in `folder`, the likeliest first. One that `is_running` has this process's."""
+    """Return the environments that may run a script in `folder`, the likeliest first.
+
+    If the script `is_running`, return only the environment of this process.
+    """
     if is_running:
         name = "" if is_own_checkout(Path(sys.prefix).parent) else "this Python"
         python = "{}.{}".format(*sys.version_info) if name else ""
@@ -114,7 +123,7 @@ def _python_of(prefix: Path) -> str:
 
 
 def own_places(modules: Iterable[str], among: list[Environment]) -> Iterator[Path]:
-    """The files and folders of those modules that are the user's own code: by an editable install, or PYTHONPATH."""
+    """Yield the files and folders of the modules that are the user's own, by an editable install or PYTHONPATH."""
     for module in modules:
         place = next(filter(None, (each.place_of(module) for each in among)), None)
         if place and not place.parent.name.endswith("-packages") and not any(place.parent.glob("*.dist-info")):
@@ -122,7 +131,7 @@ def own_places(modules: Iterable[str], among: list[Environment]) -> Iterator[Pat
 
 
 def _behind_shim(program: Path, folder: Path) -> Path:
-    """The Python that pyenv would start."""
+    """Return the Python that a pyenv shim would start, or `program` itself if it is no shim."""
     if program.parent.name != "shims":
         return program
     root = program.parent.parent

@@ -1,5 +1,7 @@
-"""Reads the lock files of uv, Poetry, PDM and Pipenv, and pylock.toml. Such a file can have megabytes, which tomllib
-would read for a second. So the files of each entry stay text until somebody needs them."""
+"""Reads the lock files of uv, Poetry, PDM and Pipenv, and pylock.toml.
+
+tomllib would take a second for a lock of several megabytes, so each entry's list of files is parsed only on demand.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +24,11 @@ _REQUIREMENT = re.compile(r"\s*([\w.-]+)\s*(?:\[([^\]]*)\])?[^;]*(?:;(.*))?", re
 
 
 class LockedNeed(NamedTuple):
-    """A package needs `name` with `extras` where `marker` holds. With an `extra`, only those who ask for it do.
-    Poetry also states `bounds`."""
+    """A dependency of a locked package.
+
+    The package needs `name` with `extras` where `marker` holds. If `extra` is set, it does so only when that extra is
+    requested. Poetry also states `bounds`.
+    """
 
     name: str
     extras: tuple[str, ...] = ()
@@ -33,10 +38,12 @@ class LockedNeed(NamedTuple):
 
 
 class LockEntry(NamedTuple):
-    """`text` has its files and hashes. `address` is empty for a package of an index, and `index_address` if the
-    lock names none.
-    The entry counts where `marker` holds. One that `is_required` is installed although nothing needs it.
-    `needs` is None if the lock does not say what the package needs."""
+    """One package in a lock file.
+
+    `text` has its files and hashes. `address` is empty for a package of an index, and `index_address` if the lock names
+    none. The entry counts where `marker` holds. One that `is_required` is installed although nothing needs it. `needs`
+    is None if the lock does not say what the package needs.
+    """
 
     name: str
     version: str
@@ -58,7 +65,10 @@ class LockEntry(NamedTuple):
 
 
 class LockFile(NamedTuple):
-    """`pythons` limits the version of Python. `indexes` has the name of each index by its address."""
+    """A parsed lock file.
+
+    `pythons` limits the version of Python. `indexes` has the name of each index by its address.
+    """
 
     path: Path
     entries: tuple[LockEntry, ...]
@@ -84,7 +94,10 @@ class LockFile(NamedTuple):
 
 
 def _best_version(several: list[LockEntry], bounds: list[str]) -> list[LockEntry]:
-    """Older locks of Poetry have a version for each Python, and only the bounds of other packages tell them apart."""
+    """Return the entries of the version that satisfies most `bounds`, preferring the newest.
+
+    Older locks of Poetry have a version for each Python, and only the bounds of other packages tell them apart.
+    """
     from packaging.specifiers import SpecifierSet  # slow to import
     from packaging.version import Version
 
@@ -102,7 +115,7 @@ def _best_version(several: list[LockEntry], bounds: list[str]) -> list[LockEntry
 
 
 def read_lock_file(path: Path, text: str) -> LockFile:
-    """Raises UnmetPin if the file is damaged."""
+    """Parse the text of a lock file. Raise UnmetPin if it is empty or damaged."""
     if not text.strip():  # a failed export leaves such a file, and the pins that it should hold are lost
         raise UnmetPin(
             "the file is empty, but a lock file must list the project's packages",
@@ -128,7 +141,11 @@ def _describe_fault(fault: Exception) -> str:
 
 
 def _settle_variables(lock: LockFile) -> LockFile:
-    """Of the tools that write locks, only Pipenv and PDM expand variables. uv does so in the addresses of packages."""
+    """Return the lock with the variables in its addresses expanded or escaped, as its own tool would treat them.
+
+    Of the tools that write locks, only Pipenv and PDM expand variables. uv would expand unescaped ones in the addresses
+    of packages.
+    """
     if lock.path.name == "pdm.lock":
         return lock
     is_pipenv = lock.path.name == "Pipfile.lock"
@@ -155,7 +172,10 @@ def address_in(source: dict[str, Any]) -> str:
 
 
 def _read_pipenv_lock(path: Path, text: str) -> LockFile:
-    """The file has no graph of dependencies. With hashes it is complete, and Pipenv installs whole sections."""
+    """Parse a Pipfile.lock.
+
+    The file has no graph of dependencies. With hashes it is complete, and Pipenv installs whole sections.
+    """
     document = json.loads(text)
     about = document.get("_meta", {})
     indexes = {source.get("name", ""): source["url"] for source in about.get("sources", ())}
@@ -270,7 +290,7 @@ def _need_in_line(line: str, extra: str) -> LockedNeed:
 
 
 def _without_groups(marker: str, default_groups: Iterable[str]) -> str:
-    """Decide the parts of a marker that ask for a group or an extra, as an installer does without options."""
+    """Replace a marker's tests for groups and extras with their outcome for an installer without options."""
 
     def decide(found: re.Match[str]) -> str:
         is_chosen = found[3] == "dependency_groups" and found[1] in default_groups

@@ -9,11 +9,13 @@ _ANY_LOGIN = re.compile(r"//[^/\s:]*:\S{0,1024}@")
 
 
 def without_login(address: str) -> str:
-    """The address still leads to its file: an `@` in the path after a host and its port stays. A password may have a
-    `/` that its owner has not escaped."""
+    """Return the address without its user name and password, which may contain an unescaped `/`.
+
+    An `@` in the path after a host and its port is kept, so the address still leads to its file.
+    """
     return _LOGIN.sub("//", address)
 
 
 def hide_logins(text: str) -> str:
-    """For messages. It also removes a password such as `12/34`, which looks like a port and a path."""
+    """Remove all logins from the text of a message, even a password like `12/34` that resembles a port and path."""
     return without_login(_ANY_LOGIN.sub("//", text))

@@ -15,8 +15,10 @@ _SEARCHED_NAMES_MAX = 2000
 
 
 def advice_on_own(module: str, near: Iterable[Path] = ()) -> str:
-    """The fix for a missing module if a file or folder of the user has its name, and otherwise empty. A package of that
-    name in an index would be a stranger's."""
+    """Return the fix for a missing module if a file or folder of the user has its name, or else an empty string.
+
+    A package of that name in an index would be a stranger's.
+    """
     here = Path.cwd()
     for folder in _folders_below([*near, here, here.parent]):
         file = folder / f"{module}.py"
@@ -32,7 +34,10 @@ def advice_on_own(module: str, near: Iterable[Path] = ()) -> str:
 
 
 def _folders_below(starts: list[Path]) -> Iterator[Path]:
-    """Some hundred of each, the nearest first. Below the last one, only its own folders count."""
+    """Yield each start and a limited number of folders below it, the nearest first.
+
+    The last start is searched only one level deep.
+    """
     for start in dict.fromkeys(starts):
         due = deque([start])
         for _ in range(_SEARCHED_FOLDERS_MAX):

@@ -46,7 +46,10 @@ def poetry_bounds(text: str) -> str:
 
 
 def _translate_bounds(text: str) -> str:
-    """Text of an unknown form must not limit nothing. It becomes a specifier that every reader refuses."""
+    """Translate one alternative of a Poetry constraint into a standard specifier.
+
+    Unknown syntax becomes an invalid specifier, so that it is refused instead of allowing every version.
+    """
     if _BOUND.sub("", text).strip(" ,*"):
         return f"={text.strip()}"
     bounds = []
@@ -67,8 +70,11 @@ def _python_marker(specifier: str) -> str:
 
 
 def _choose_alternative(bounds: str, locked: Collection[str]) -> str:
-    """A requirement has no alternatives. So the lock decides between them, or else the highest counts, as Poetry would
-    prefer it. If that one cannot be met, the job stops."""
+    """Reduce bounds with `|` to one specifier, because a standard requirement has no alternatives.
+
+    If the locked versions fit, the lock decides and the result is empty. Otherwise the highest alternative is taken, as
+    Poetry would prefer it. If that one cannot be met, the job stops.
+    """
     if "|" not in bounds:
         return bounds
     from packaging.specifiers import SpecifierSet  # slow to import

@@ -69,8 +69,10 @@ def seems_to_limit(line: str) -> bool:
 
 
 def folders_above(folder: Path) -> Iterator[Path]:
-    """The folder and those above it that can belong to its project: not beyond a repository or the home folder, and
-    none that all users share, such as /tmp."""
+    """Yield the folder and the parents that can belong to its project.
+
+    The search ends at the top of a repository or at the home folder, and before a shared folder such as /tmp.
+    """
     for each in (folder, *folder.parents):
         with suppress(OSError):
             if each != folder and each.stat().st_mode & stat.S_ISVTX:
@@ -148,7 +150,7 @@ def project_of_file(path: Path) -> Project:
 
 
 def _workspace_lock(member: Path) -> list[Path]:
-    """The members of a workspace of uv share one lock, which names their folders."""
+    """Return the shared uv.lock of the uv workspace that has this member, or an empty list."""
     for folder in project_folders(member)[1:]:
         if os.path.isfile(folder / "uv.lock") and os.path.isfile(folder / "pyproject.toml"):
             top = Project(folder)
@@ -165,9 +167,12 @@ def _is_among(member: Path, top: Path, patterns: Iterable[str]) -> bool:
 
 
 class Project:
-    """`lines` has the requirements of each package by its normalised name, and `places` the name of their first file.
-    `faults` has each file and line that cannot be read, with the reason. `lost_bounds` has those of them that may
-    limit a version. `pythons` has the bounds on Python with their files. `options` name indexes, as --NAME=VALUE."""
+    """The packages, Python versions and indexes that a project's files declare.
+
+    `lines` has the requirements of each package by its normalised name, and `places` the name of their first file.
+    `faults` has each file and line that cannot be read, with the reason. `lost_bounds` has those of them that may limit
+    a version. `pythons` has the bounds on Python with their files. `options` name indexes, as --NAME=VALUE.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -200,7 +205,7 @@ class Project:
 
     @cached_property
     def lock_paths(self) -> list[Path]:
-        """Several files of the form pylock.NAME.toml are for different purposes, so only a single one counts."""
+        """The project's lock files. A pylock.NAME.toml counts only if alone, as several serve different purposes."""
         paths = [self.folder / name for name in LOCK_FILES if os.path.isfile(self.folder / name)]
         named = [] if paths else sorted(self.folder.glob("pylock.*.toml"))
         return paths or (named if len(named) == 1 else [])
@@ -214,13 +219,13 @@ class Project:
             self.read_requirements(path)
 
     def bound_lines(self, name: str) -> list[str]:
-        """All that limits the version of a package, also if only another package needs it."""
+        """Return all lines that limit the version of a package, even if only another package needs it."""
         locked = self._locked_versions.get(name, [])
         pins = [f"{name}=={locked[0]}"] if len(locked) == 1 else []  # several versions are for several Pythons
         return [*self.lines.get(name, ()), *self.constraints.get(name, ()), *pins]
 
     def unreadable_lines(self, name: str) -> list[str]:
-        """Return those that seem to limit the version of a package, but are missing from `bounds`."""
+        """Return the invalid lines that seem to limit the version of a package. `bounds` omits them."""
         from packaging.requirements import InvalidRequirement, Requirement
 
         lines = []
@@ -232,6 +237,7 @@ class Project:
         return lines
 
     def bounds(self, name: str) -> list[Requirement]:
+        """Return the valid requirements among the `bound_lines` of a package."""
         from packaging.requirements import InvalidRequirement, Requirement
 
         found = []
@@ -242,7 +248,10 @@ class Project:
 
     @cached_property
     def _locked_versions(self) -> dict[str, list[str]]:
-        """A lock file can have megabytes, which tomllib would read for a second."""
+        """The versions of each package in the first lock file.
+
+        A regular expression finds them, because tomllib would take a second for a lock of several megabytes.
+        """
         versions: dict[str, list[str]] = {}
         for path in self.lock_paths[:1]:
             for found in _LOCKED_VERSION.findall(self.text(path)):
@@ -295,7 +304,10 @@ class Project:
             yield from map(hide_variables, poetry_lines(name, wish, locked))
 
     def _add_group(self, group: Iterable[Any], path: Path) -> None:
-        """Groups and extras may exclude each other, so only the first that has a package counts, with all its lines."""
+        """Add the lines of a group or an extra as optional, except for packages that are already listed.
+
+        Groups and extras may exclude each other, so only the first that has a package counts, with all its lines.
+        """
         earlier = set(self.lines)
         for line in (line for line in group if isinstance(line, str)):
             named = _NAME.match(line.strip())
@@ -318,7 +330,7 @@ class Project:
     def _add_sources(
         self, sources: Iterable[Any], wishes: dict[str, Any], key: str, expand: Callable[[str], str]
     ) -> None:
-        """A table among `wishes` binds its package to the source that it names under `key`."""
+        """Record the indexes in `sources`, and bind each package in `wishes` to the one that it names under `key`."""
         addresses = {one.get("name"): expand(one["url"]) for one in sources if "url" in one}
         self.index_names |= {address: name for name, address in addresses.items() if name}
         for one in sources:
@@ -348,7 +360,11 @@ class Project:
             self.lost_bounds.append((path, reason))
 
     def read_requirements(self, path: Path, *, only_limits: bool = False, is_included: bool = False) -> None:
-        """A list for conda is left to the reader of environment files, but that one follows no `-r`."""
+        """Read a pip requirements file, unless it was read before.
+
+        A conda list is left to the reader of environment files. That reader follows no `-r`, so an included conda list
+        is recorded as a fault.
+        """
         if os.path.realpath(path) in self._read:
             return
         self._read.add(os.path.realpath(path))
@@ -396,7 +412,10 @@ class Project:
                 self.required.add(normalised(named[0]))
 
     def text(self, path: Path) -> str:
-        """A comment may be in any encoding: names and versions are ASCII."""
+        """Return the text of a file, or record a fault and return an empty string.
+
+        Undecodable bytes are replaced: a comment may be in any encoding, but names and versions are ASCII.
+        """
         try:
             if not os.path.isfile(path):
                 raise UnreadableFile("it is not a file")

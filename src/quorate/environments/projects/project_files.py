@@ -35,8 +35,11 @@ _FOR_CONDA = re.compile(r"environment\.ya?ml|conda-.*\.(lock|txt)|(spec-file|exp
 
 
 class ProjectFiles:
-    """The search starts in `folder`. Without one, or with a script block that `is_closed`, no file of a project counts.
-    Reading raises a UserError."""
+    """Finds and reads a project's environment files on demand.
+
+    The search starts in `folder`. Without one, or with a script block that `is_closed`, no file of a project counts.
+    Reading raises a UserError.
+    """
 
     def __init__(self, folder: Path | None, options: VersionOptions, *, is_closed: bool = False) -> None:
         self._options = options
@@ -124,7 +127,7 @@ class ProjectFiles:
 
 
 def read_project_lock(project: Project, path: Path) -> LockFile:
-    """Raises UnmetPin if the file cannot be read."""
+    """Read and parse one of the project's lock files. Raise UnmetPin if it cannot be read."""
     text = project.text(path)
     for reason in [reason for place, reason in project.faults if place == path]:
         raise UnmetPin(f"the lock file cannot be parsed: {reason}", field=path.name, fix="lock the project again")
@@ -136,7 +139,10 @@ def _owner_of(path: Path) -> Path:
 
 
 def _files_near(folder: Path, subfolders: tuple[str, ...]) -> Iterator[Path]:
-    """Yield those that look like environment files. A folder of data can have very many others."""
+    """Yield the paths in the folder and its `subfolders` that are named like environment files.
+
+    A folder of data can have very many other files.
+    """
     for inner in ("", *subfolders):
         patterns = (_ENVIRONMENT_FILE, _FOR_CONDA, *([_ANY_LIST] if inner in _FOLDERS_OF_LISTS else []))
         with suppress(OSError):

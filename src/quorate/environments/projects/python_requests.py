@@ -18,7 +18,10 @@ _IN_FILE = re.compile(r"(?:c?python[-@]?)?(\d+(?:\.\d+){0,2})(?:$|[-/])|([<>=~].
 
 
 class PythonRequest(NamedTuple):
-    """`versions` is a version such as `3.8` or `3.8.5`, or a specifier. `place` is the file that has it."""
+    """A file's request for a version of Python.
+
+    `versions` is a version such as `3.8` or `3.8.5`, or a specifier. `place` is the file that has it.
+    """
 
     versions: str
     place: str
@@ -37,7 +40,7 @@ class PythonRequest(NamedTuple):
         return self.plain if self.plain.count(".") == 2 else ""
 
     def allows(self, minor: str) -> bool:
-        """Whether some patch release of a version such as `3.8` fits. An unreadable request allows nothing."""
+        """Return whether some patch release of a version such as `3.8` fits. An unreadable request allows nothing."""
         if self.plain:
             return all(one == other for one, other in zip(minor.split("."), self.plain.split("."), strict=False))
         if lowest := re.fullmatch(r">= *3\.(\d+)(?:\.\d+)?(?:, *<4(?:\.0)*)?", self.versions):
@@ -61,7 +64,10 @@ def version_files(folders: Sequence[Path]) -> Iterator[Path]:
 
 
 def request_in(path: Path) -> PythonRequest | None:
-    """Return None if the file names no version of CPython. pyenv also accepts the names of environments."""
+    """Return the request in a version file, or None if it names no version of CPython.
+
+    pyenv also accepts the names of environments there.
+    """
     found = _IN_FILE.match(_first_line(path))
     return PythonRequest(found[1] or found[2], path.name) if found else None
 

@@ -23,7 +23,7 @@ _READABLE = "a file such as requirements.txt, pyproject.toml, uv.lock, environme
 
 
 class JobLanguages(NamedTuple):
-    """What a job runs. Make counts as a shell.
+    """The languages that a job runs. Make counts as a shell.
 
     `others` has the name of each further language, with the pattern of its packages on conda-forge.
     """
@@ -40,7 +40,7 @@ class JobLanguages(NamedTuple):
 
 
 def require_usable(options: VersionOptions, languages: JobLanguages) -> None:
-    """Raises a UserError if the file of `--packages-from` cannot be read, or if the job has no use for it."""
+    """Raise a UserError if the file of `--packages-from` cannot be read, or if the job has no use for it."""
     path = options.packages_from
     if path is None:
         return
@@ -63,7 +63,10 @@ def require_usable(options: VersionOptions, languages: JobLanguages) -> None:
 def describe_unread(
     searched: Sequence[ProjectFiles], read: Collection[Path], languages: JobLanguages | None
 ) -> list[str]:
-    """Return the warning, if there is one. Without `languages`, the job cannot take `--packages-from`."""
+    """Return a warning that names the environment files that were not read, or an empty list.
+
+    Without `languages`, the job cannot take `--packages-from`, so that option is not suggested.
+    """
     real = set(map(os.path.realpath, read))
     found = {path: name for files in searched for path, name in files.environment_files().items()}
     unread = {path: name for path, name in found.items() if os.path.realpath(path) not in real}

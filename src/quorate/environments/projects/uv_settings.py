@@ -28,7 +28,10 @@ VARIABLES = {
 
 
 def pip_options() -> list[str]:
-    """uv does not read pip's settings. Its own variables count for more. Raises WorldError."""
+    """Return pip's settings as options for uv, which does not read them itself.
+
+    A setting is left out if uv's own variable for it is set. Raises WorldError.
+    """
     found = read_pip_options()
     names = [*(name for name, variable in VARIABLES.items() if variable not in os.environ), "find-links", "no-index"]
     return [f"--{name}={value}" for name in names for value in found.get(name, "").split()]
@@ -48,13 +51,13 @@ def public_index() -> str:
 
 
 def current_address(index: str) -> str:
-    """Old projects name the public index by its former host, which had one more label."""
+    """Return the public index if `index` is its former address, which old projects use, and otherwise `index`."""
     shorter = index.replace(".python.", ".")
     return public_index() if shorter != index and is_same_index(shorter, public_index()) else index
 
 
 def is_same_index(one: str, other: str) -> bool:
-    """The scheme and a password do not count."""
+    """Return whether two addresses name the same index, ignoring the scheme and the login."""
     return len({re.sub(r"^\w+://([^/]*@)?", "", address).rstrip("/") for address in (one, other)}) == 1
 
 
@@ -63,7 +66,7 @@ def is_public_index(address: str) -> bool:
 
 
 def uv_settings(options: list[str]) -> tuple[dict[str, str], list[str]]:
-    """The options as variables of uv, and as lines of a requirements file."""
+    """Translate the options into environment variables for uv and lines of a requirements file."""
     variables: dict[str, str] = {}
     lines = []
     for name, _, value in (option.removeprefix("--").partition("=") for option in options):

@@ -81,7 +81,10 @@ def read_project_settings(folder: Path | None) -> dict[str, Any]:
 
 
 def write_settings(settings: Mapping[str, Any], scratch: Path) -> str:
-    """Return the option with which uv takes these for the project's settings. The user's own still count."""
+    """Write the settings to a uv.toml in `scratch`, and return the option that makes them uv's project settings.
+
+    The user's own settings still apply.
+    """
     lines = [f"{key} = {_format_toml(value)}" for key, value in settings.items()]
     (scratch / "uv.toml").write_text("\n".join(lines), "utf-8")
     return f"--project={scratch}"
@@ -95,7 +98,10 @@ def _read_toml(path: Path) -> dict[str, Any]:
 
 
 def _read_tool_table(folder: Path) -> dict[str, Any] | None:
-    """Like uv, pass over a pyproject.toml that cannot be read. The reader of the project reports that."""
+    """Return the [tool.uv] table of the folder's pyproject.toml, or None.
+
+    Like uv, this skips an unreadable file. The reader of the project reports it.
+    """
     with suppress(UserError, LookupError, TypeError):
         if os.path.isfile(folder / "pyproject.toml"):
             table = _read_toml(folder / "pyproject.toml")["tool"]["uv"]
@@ -104,7 +110,7 @@ def _read_tool_table(folder: Path) -> dict[str, Any] | None:
 
 
 def _has_member(top: Path, table: Any, below: Sequence[Path]) -> bool:
-    """The members of a workspace have the settings of its top folder."""
+    """Return whether one of the folders `below` is a member of the workspace at `top`, and so has its settings."""
     with suppress(LookupError, TypeError, AttributeError):
         members, others = (table["workspace"].get(key, ()) for key in ("members", "exclude"))
         names = [each.relative_to(top).as_posix() for each in below]
@@ -122,7 +128,7 @@ def _keep_harmless(table: Mapping[str, Any], folder: Path) -> dict[str, Any]:
 
 
 def _make_absolute(place: Any, folder: Path) -> Any:
-    """A path in a file of settings is relative to that file."""
+    """Resolve the relative paths in a setting against `folder`, which holds the file of settings."""
     if isinstance(place, list):
         return [_make_absolute(one, folder) for one in place]
     if isinstance(place, dict) and "url" in place:

@@ -1,4 +1,4 @@
-"""A script, as far as the choice of its packages depends on it."""
+"""Describes a script as far as the choice of its packages depends on it."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from quorate.model.text_encodings import as_utf8
 
 
 class Importer(NamedTuple):
-    """A script that lies in `folder`. Without one, only its block counts, and nothing else of this machine. One that
-    `is_running` is part of this process, as a function is. `own` has the user's top-level modules that it imports."""
+    """A script whose packages are to be chosen.
+
+    It lies in `folder`. Without a folder, only its block counts, and nothing else on this machine. A script that
+    `is_running` is part of this process, as a function is. `own` has the user's top-level modules that it imports.
+    """
 
     path: str
     source: bytes
@@ -29,7 +32,7 @@ class Importer(NamedTuple):
         return environments(self.folder, is_running=self.is_running) if self.folder else []
 
     def has_release_of(self, module: str) -> bool:
-        """Whether its likeliest Python has this top-level module from an index, and not from the user's own folder."""
+        """Return whether the script's likeliest Python has this top-level module from an index, not a user's folder."""
         environment = next(iter(self.environments()), None)
         place = environment.place_of(module) if environment else None
         if not (environment and place and (place.is_file() or (place / "__init__.py").is_file())):

@@ -28,7 +28,7 @@ LIBRARIES_MAX = 4
 
 
 def owners_of(place: Path, environment: Environment) -> list[str]:
-    """The packages that have installed a top-level file or folder. Several can share a folder without __init__.py."""
+    """Return the packages that installed a top-level file or folder. Several can share one without __init__.py."""
     module = place.name.partition(".")[0]
     records = {name: record for name, record in environment.records.items() if record.parent == place.parent}
     found = []
@@ -42,15 +42,17 @@ def owners_of(place: Path, environment: Environment) -> list[str]:
 
 
 def _tops(record: Path, listed: str) -> list[str]:
-    """The modules of a package without a list of files, as Linux distributions install them. An .egg-info beside a
-    project's own files belongs to an editable install."""
+    """Return the top-level modules of a package that has no list of files, as Linux distributions install them.
+
+    An .egg-info beside a project's own files belongs to an editable install, and gives none.
+    """
     if listed.strip() or not record.parent.name.endswith("-packages"):
         return []
     return text_of(record / "top_level.txt").split() or [record.stem.partition("-")[0].lower()]
 
 
 def installed(name: str, environment: Environment) -> Package | None:
-    """None if it is not there. Raises MissingPackage if it is compiled."""
+    """Return the installed package with its files, or None if it is absent. Raise MissingPackage if it is compiled."""
     record = environment.records.get(name)
     if record is None:
         return None
@@ -69,7 +71,7 @@ def installed(name: str, environment: Environment) -> Package | None:
 
 
 def files_below(place: Path) -> Iterator[str]:
-    """The paths of a file, or of the files in a folder, from the folder above it."""
+    """Yield the path of a file, or of each file in a folder, relative to the parent of `place`."""
     if place.is_file():
         yield place.name
     for folder, folders, names in os.walk(place):
@@ -78,7 +80,10 @@ def files_below(place: Path) -> Iterator[str]:
 
 
 def with_files(package: Package, site: Path, paths: list[str]) -> Package:
-    """Leaves out a compiled part that only makes the package faster. Raises MissingPackage for any other."""
+    """Return the package with the files at `paths` below `site`.
+
+    A compiled part that only makes the package faster is left out. Any other raises MissingPackage.
+    """
     known = set(paths)
     stems = [re.sub(r"\.[^/]*$", "", path) for path in filter(_LIBRARY.search, paths)]
     alone = [stem for stem in stems if f"{stem}.py" not in known and not stem.endswith("__mypyc")]
@@ -103,7 +108,7 @@ def with_files(package: Package, site: Path, paths: list[str]) -> Package:
 
 
 def _is_optional(library: str, sources: list[str]) -> bool:
-    """Whether some source goes on when the import of a compiled module fails, and none imports it unconditionally."""
+    """Return whether a source tolerates a failed import of the compiled module, and none always imports it."""
     statement = re.compile(rf"(?m)^(from|import) .*\b{re.escape(library)}\b")
     sources = [source for source in sources if library in source]
     if any(map(statement.search, sources)):
@@ -120,8 +125,11 @@ def _is_optional(library: str, sources: list[str]) -> bool:
 def with_needs(
     wanting: Package, environment: Environment, runtime: PublishedRuntime, fixed: Mapping[str, Package]
 ) -> dict[str, Package]:
-    """What `wanting` needs, and what that needs, unless the runtime or `fixed` has it. Like Python, this takes the
-    version that is there, and goes on without what is not. Raises MissingPackage."""
+    """Return the installed direct and indirect dependencies of `wanting` that the runtime lacks.
+
+    A package in `fixed` takes precedence over an installed one. Like Python, this takes whichever version is installed,
+    and skips a package that is not. Raises MissingPackage.
+    """
     found: dict[str, Package] = {}
     due = [wanting]
     for user in due:

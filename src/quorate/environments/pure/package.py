@@ -1,4 +1,4 @@
-"""One version of a package, wherever it comes from, and whether it fits a runtime."""
+"""Describes one version of a package from any source, and checks whether it fits a runtime."""
 
 from __future__ import annotations
 
@@ -24,9 +24,12 @@ COMPILED_FIX = "use a pure Python package or one that the runtime has, or --cont
 
 @dataclass(frozen=True)
 class Package:
-    """`name` is normalised. `sizes` has the bytes of each file by its path in the job's packages, and `read` gets one.
-    `extras` are those that somebody asked for. `origin` is the folder in which it is installed, if it is.
-    Otherwise `sha256` is the hash of its wheel."""
+    """One version of a pure Python package.
+
+    `name` is normalised. `sizes` has the size of each file by its path in the job's packages, and `read` returns their
+    contents. `extras` are those that were requested. `origin` is the folder in which it is installed, if it is.
+    Otherwise `sha256` is the hash of its wheel.
+    """
 
     name: str
     version: str = ""
@@ -50,7 +53,7 @@ class Package:
 
 
 def described(metadata: str) -> Package:
-    """A package without its files, from the text of its METADATA. Old packages have lines that no tool reads today."""
+    """Parse the text of a METADATA file into a package without files. Skip the invalid lines of old packages."""
     headers = HeaderParser().parsestr(metadata.partition("\n\n")[0])
     needs = []
     pythons = SpecifierSet()
@@ -74,6 +77,7 @@ def allows(requirement: Requirement, version: str) -> bool:
 
 
 def applies(requirement: Requirement, runtime: PublishedRuntime, extras: Iterable[str] = ()) -> bool:
+    """Return whether the requirement's marker holds in the runtime, without an extra or with one of `extras`."""
     version = runtime.runtime.version
     guest = {
         "python_version": version,
@@ -89,8 +93,10 @@ def applies(requirement: Requirement, runtime: PublishedRuntime, extras: Iterabl
 
 
 def also_fit(packages: Iterable[Package], chosen_for: PublishedRuntime, other: PublishedRuntime) -> bool:
-    """Whether packages that were chosen for one runtime are right in another. Its own version of a package counts,
-    because it may have imported that already."""
+    """Return whether packages that were chosen for one runtime also fit the `other`.
+
+    The other runtime's own version of a dependency counts, because it may have imported that already.
+    """
     for package in packages:
         met = package.needs_in(chosen_for)
         for need in package.needs_in(other):
@@ -106,7 +112,7 @@ NAMES_MAX = 4
 
 
 def taken_line(packages: Iterable[Package]) -> str:
-    """Names those that are taken from the user's Pythons. It is empty if none is."""
+    """Return a line that names the packages taken from the user's Pythons, or an empty string if there are none."""
     taken = [package for package in packages if package.origin]
     more = f" and {len(taken) - NAMES_MAX} more" if taken[NAMES_MAX:] else ""
     origins = " and ".join(dict.fromkeys(_short(package.origin) for package in taken))
@@ -114,6 +120,7 @@ def taken_line(packages: Iterable[Package]) -> str:
 
 
 def require_room(packages: dict[str, Package]) -> None:
+    """Raise TooLarge if the packages have more bytes or more files than a job may have."""
     for measure, most, unit in ((sum, INPUT_BYTES_MAX, "bytes"), (len, FILES_MAX, "files")):
         amounts = {str(package): measure(list(package.sizes.values())) for package in packages.values()}
         if sum(amounts.values()) > most:
@@ -127,6 +134,6 @@ def require_room(packages: dict[str, Package]) -> None:
 
 
 def _short(site: str) -> str:
-    """A virtual environment is known by its own folder."""
+    """Shorten a site folder for messages: to its virtual environment, and relative to the current folder if inside."""
     prefix = next((each for each in Path(site).parents[2:3] if os.path.isfile(each / "pyvenv.cfg")), Path(site))
     return str(prefix.relative_to(Path.cwd())) if Path.cwd() in prefix.parents else str(prefix)

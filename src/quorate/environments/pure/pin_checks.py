@@ -24,7 +24,7 @@ _BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels
 
 
 class OtherPython(UnmetPin):
-    """Only its version of Python rules out a runtime in WebAssembly. The user may decide for it by its name."""
+    """Raised if only its version of Python rules out a WebAssembly runtime. `--runtime` overrides that."""
 
     def __init__(self, message: str, runtime: str) -> None:
         self.way_out = f"accept the Python of WebAssembly with --runtime {runtime}"
@@ -32,8 +32,11 @@ class OtherPython(UnmetPin):
 
 
 class PinChecks:
-    """The script imports the packages `imported`, and brings the `packages`. `kernel` is a notebook's Python. The job
-    must also have the packages that are `required`."""
+    """Checks WebAssembly runtimes against the versions that a project names.
+
+    The script imports the packages `imported`, and brings the `packages`. `kernel` is a notebook's Python. The job must
+    also have the packages that are `required`.
+    """
 
     def __init__(
         self,
@@ -53,8 +56,11 @@ class PinChecks:
     def fitting(
         self, runtimes: list[PublishedRuntime], nearest: bool, note: Callable[[str], None], *, is_named: bool = False
     ) -> list[PublishedRuntime]:
-        """Return those that honour the project. The best of `runtimes` is the first. Raises UnmetPin if none does,
-        unless the user accepts the `nearest` versions. A runtime that `is_named` decides on the version of Python."""
+        """Return the `runtimes` that honour the project's pins. They are given with the best first.
+
+        Raises UnmetPin if none does, unless the user accepts the `nearest` versions. If the runtime `is_named` by the
+        user, its version of Python overrides the project's.
+        """
         faults = {runtime.name: list(self._find_faults(runtime)) for runtime in runtimes}
         pythons = {runtime.name: list(self._find_other_pythons(runtime)) for runtime in runtimes}
         able = [runtime for runtime in runtimes if not faults[runtime.name]]
@@ -73,7 +79,10 @@ class PinChecks:
         return [best]
 
     def _prefer_recorded(self, runtimes: list[PublishedRuntime], note: Callable[[str], None]) -> list[PublishedRuntime]:
-        """What a notebook has recorded is no pin, so it rules out no runtime."""
+        """Return the runtimes with the Python that the notebook records, or all of them if none has it.
+
+        The recorded version is not a pin, so it rules out no runtime.
+        """
         kernel = self._kernel
         same = [runtime for runtime in runtimes if not kernel or kernel.allows(runtime.runtime.version)]
         if kernel and not same:
@@ -123,7 +132,10 @@ class PinChecks:
                     yield f"the project asks for {name}{bound.specifier}, but WebAssembly would use {version}"
 
     def _find_other_locked_versions(self, project: Project, name: str, version: str) -> Iterator[str]:
-        """The project's bounds have no pin from a further lock, or from one with a version for each Python."""
+        """Yield a fault for each lock that has only other versions of the package.
+
+        This covers what the project's bounds omit: further locks, and locks with a version for each Python.
+        """
         for lock in self._files.locks:
             locked = [entry.version for entry in lock.entries if entry.name == name and entry.version]
             is_among_bounds = any(f"{name}=={one}" in project.bound_lines(name) for one in locked[:1] if not locked[1:])
@@ -131,7 +143,10 @@ class PinChecks:
                 yield f"{lock.path.name} has {name} {' or '.join(locked)}, but WebAssembly would use {version}"
 
     def _find_other_files(self, project: Project) -> Iterator[str]:
-        """These packages were fetched by name from the index of this machine's pip."""
+        """Yield a fault for each wheel that does not match the project's hashes or may bypass its own index.
+
+        These packages were fetched by name from the index of this machine's pip.
+        """
         for name, package in self._packages.items():
             texts = [entry.text for lock in self._files.locks for entry in lock.entries if entry.name == name]
             allowed = hashes_in(" ".join([project.hashes.get(name, ""), *texts]))

@@ -13,7 +13,7 @@ from quorate.execute.runtimes.published import PublishedRuntime
 
 
 def find_required(files: ProjectFiles, runtime: PublishedRuntime) -> list[str]:
-    """Raises UnmetPin if a lock cannot be read."""
+    """Return the names of the packages that the project always installs. Raise UnmetPin if a lock is unreadable."""
     project = files.project
     if project is None:
         return []
@@ -34,7 +34,7 @@ def may_import(modules: Sequence[str], files: ProjectFiles) -> bool:
 
 
 def _holds(marker: object, runtime: PublishedRuntime) -> bool:
-    """A marker that cannot be read excludes nothing."""
+    """Return whether the marker holds in the runtime. An invalid marker counts as true."""
     if not marker:
         return True
     from packaging.requirements import Requirement  # slow to import

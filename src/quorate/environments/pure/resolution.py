@@ -26,8 +26,11 @@ _Key = tuple[str, frozenset[str]]
 
 
 class Supply(NamedTuple):
-    """Where versions come from. Those of `fixed` travel already. `bounds` hold only for a package that is needed.
-    `installed` gives the user's pure copy of a package, which serves if the index has no wheel."""
+    """The sources of package versions for the resolver.
+
+    The `fixed` packages are already part of the job. `bounds` apply only to a package that is needed. `installed` gives
+    the user's pure copy of a package, which is used if the index has no wheel.
+    """
 
     wheels: Index
     fixed: Mapping[str, Package] = {}
@@ -36,7 +39,10 @@ class Supply(NamedTuple):
 
 
 def resolved(wanting: Package, runtime: PublishedRuntime, supply: Supply) -> dict[str, Package]:
-    """What must travel for the needs of `wanting`, which stands for a script or a project. Raises MissingPackage."""
+    """Return the packages that a job must carry to meet the needs of `wanting`.
+
+    `wanting` stands for a script or a project. Raises MissingPackage.
+    """
     provider = _Provider(runtime, supply)
     try:
         result = Resolver(provider, BaseReporter()).resolve(wanting.needs_in(runtime), max_rounds=ROUNDS_MAX)
@@ -96,7 +102,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         return [bound for bound in self._supply.bounds(name) if applies(bound, self._runtime)]
 
     def _versions(self, name: str, needs: list[Requirement]) -> Iterator[Package]:
-        """Those that are here already, and then one download after another, the newest first."""
+        """Yield the candidate versions: first those already fetched, then one download at a time, the newest first."""
         if any(need.url for need in needs):
             fix = "specify it by name only; PIP_FIND_LINKS can point to a directory of wheels"
             raise MissingPackage(
@@ -136,7 +142,10 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         return f"!={version.major}.{version.minor}.*" if self._needs_compiled(package) else f"!={version}"
 
     def _pins_compiled(self, package: Package) -> bool:
-        """Such a package is only the other half of a compiled one, and so are its older versions."""
+        """Return whether the package pins a compiled companion whose name begins with its own, and record that.
+
+        Such a package is only the Python half of a compiled one, and so are its older versions.
+        """
         for need in package.needs_in(self._runtime):
             name = name_of(need)
             bounds = str(need.specifier)
@@ -175,7 +184,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         return MissingPackage(f"pip did not find {name}{bounds}: {said}", field="dependencies", fix=fix)
 
     def refusal(self, causes: list[tuple[Package, Requirement]]) -> MissingPackage:
-        """Says who wants what, for the first package that cannot be had."""
+        """Return the error for the first package that cannot be resolved, which says who needs which version."""
         for _, need in causes:
             if name_of(need) in self._compiled_ones:
                 return self._compiled_ones[name_of(need)]

@@ -29,8 +29,11 @@ _BUILD_STEP = re.compile(
 
 
 def unpacked_source(name: str, address: str, scratch: Path, timeout_s: float) -> Path | None:
-    """The folder with the files of a source archive. pip would run its setup.py. uv unpacks it to look for metadata,
-    and may then fail, as it must not build. A setting that asks for the source of a package would allow that."""
+    """Download and unpack a source archive with uv, and return its folder, or None if that fails.
+
+    pip would run its setup.py. uv unpacks it to look for metadata, and may then fail because it must not build. The
+    user's settings for uv are ignored, because one that asks for the source of a package would allow a build.
+    """
     command = [find_uv_bin(), "pip", "compile", "-", "--no-build", "--no-deps", "--no-config", "--no-python-downloads"]
     command.append(f"--python={sys.executable}")
     variables = {key: text for key, text in os.environ.items() if key != "UV_CONFIG_FILE"}
@@ -42,7 +45,10 @@ def unpacked_source(name: str, address: str, scratch: Path, timeout_s: float) ->
 
 
 def as_wheel(source: Path, name: str, folder: Path) -> Path | None:
-    """None if only a build could tell what to install. `folder` is a temporary one."""
+    """Write a wheel of the unpacked `source` into the temporary `folder`, and return its path.
+
+    Returns None if only a build could tell what to install.
+    """
     try:
         members = _members(source)
         stem = f"{name.replace('-', '_')}-{Version(described(members['PKG-INFO'].decode()).version)}"
@@ -91,7 +97,7 @@ def _top(path: str) -> str:
 
 
 def _metadata(about: dict[str, bytes], folder: Path) -> bytes:
-    """Older archives have their needs in requires.txt alone."""
+    """Return the METADATA for the wheel: PKG-INFO, plus the needs that older archives have only in requires.txt."""
     for name in ("PKG-INFO", "requires.txt"):
         (folder / name).write_bytes(about.get(name, b""))
     needs = [] if b"\nRequires-Dist:" in about["PKG-INFO"] else PathDistribution(folder).requires or []

@@ -1,7 +1,7 @@
-"""Pure wheels from the index that the user's pip is set up for.
+"""Fetches pure wheels from the index that the user's pip is set up for.
 
 pip fetches one wheel at a time, because it would resolve for this machine: it knows neither the platform of a runtime
-nor the packages in it. Each of its answers is kept, also a no, so a repeated resolution needs no pip and no network.
+nor the packages in it. Its answers are cached, even failures, so a repeated resolution needs no pip and no network.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ COMPILED_S = 3600
 
 
 class NoWheel(msgspec.Struct):
-    """Why pip fetched nothing, and its last words. `source` is the archive's address, if no version has a wheel."""
+    """The reason why pip fetched no wheel.
+
+    `said` is pip's last line of errors. `source` is the source archive's address, if no version has a wheel.
+    """
 
     cause: Literal["compiled", "python", "absent", "unreachable"]
     said: str = ""
@@ -46,7 +49,11 @@ class NoWheel(msgspec.Struct):
 
 
 class Index:
-    """With `asks_again`, a no of an earlier run does not count. `has_old_no` says whether one did."""
+    """Fetches pure wheels with pip, and caches each answer.
+
+    With `asks_again`, the failures of earlier runs are ignored. `has_old_no` says whether a cached failure was used
+    that may be out of date.
+    """
 
     def __init__(self, *, asks_again: bool = False) -> None:
         self._asks_again = asks_again
@@ -104,7 +111,10 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
 
 
 def _only_source(name: str, version: str, listing: str) -> str:
-    """A package with wheels is compiled, or has a pure version that serves better."""
+    """Return the address of the version's source archive, or an empty string if the package has any wheel.
+
+    A package with wheels is compiled, or has a pure version that serves better.
+    """
     wheel = rf"(?i)/{re.sub('[-_.]', '[-_.]', name)}-\d[^/\s]*(?<!-py2-none-any)\.whl"
     link = re.search(rf"(?m)Found link (\S+?)(?: .*)?, version: {re.escape(version)}$", listing)
     return re.sub(r"//[^/]*@", "//", link[1]) if link and not re.search(wheel, listing) else ""
@@ -153,8 +163,10 @@ def package_in(wheel: Path) -> Package:
 
 
 def _placed(archive: zipfile.ZipFile) -> dict[str, zipfile.ZipInfo]:
-    """Each file by the path from which Python imports it. A job reads no .pth file, so the folders that one names are
-    emptied into the top."""
+    """Return the files of a wheel by the paths from which Python imports them.
+
+    A job reads no .pth file, so the contents of the folders that one names are moved to the top level.
+    """
     entries = {re.sub(r"^[^/]+\.data/(pure|plat)lib/", "", each.filename): each for each in archive.infolist()}
     entries = {
         path: each for path, each in entries.items() if not each.is_dir() and not re.match(r"[^/]+\.data/", path)

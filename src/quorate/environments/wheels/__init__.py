@@ -1,10 +1,9 @@
 """Chooses the Python of a native job, and locks its packages. No code of a package runs outside a jail.
 
-packing            the way in: checks the steps, and returns the lock with the files that travel beside it
-job_packages       what `packing` takes and returns
+The entry point is `quorate.scripts.steps.locking`.
+
 declared_packages  what script blocks and the project ask for on one version of Python
 python_choice      which version of Python that is
-step_imports       what the steps import or start
 imported_packages  from imports to packages; what travels as files instead
 locking            from packages to wheels and conda packages
 refusals           what it means when uv finds no solution

@@ -40,8 +40,11 @@ _ATTRIBUTE = re.compile(r"""([\w-]+)(?:\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+)))
 
 
 class IndexFile(msgspec.Struct, frozen=True, array_like=True):
-    """An index may leave out any field but `name` and `address`. `yanked` is the reason why the file was withdrawn.
-    Providers are expected to find a file that `is_shared` on their own indexes."""
+    """One file that a package index lists.
+
+    An index may leave out any field but `name` and `address`. `yanked` is the reason why the file was withdrawn.
+    Providers are expected to find a file that `is_shared` on their own indexes.
+    """
 
     name: str
     address: str
@@ -63,8 +66,11 @@ class Release(msgspec.Struct, frozen=True):
 
 
 class Catalog:
-    """`options` name the indexes of a project. Without `remembers`, earlier lists do not count. It may be used by
-    several threads."""
+    """Lists the releases of packages on the indexes, and caches the lists.
+
+    `options` name the indexes of a project. Without `remembers`, the lists of earlier runs are ignored. Several threads
+    may use one catalog.
+    """
 
     def __init__(self, uv: Uv, options: list[str], *, remembers: bool = True) -> None:
         self._uv = uv
@@ -78,7 +84,10 @@ class Catalog:
         self.has_remembered = False
 
     def releases(self, name: str, bounds: str, index: str = "") -> list[Release]:
-        """Return those within the bounds, the newest first. With an `index`, no other counts. Raises WorldError."""
+        """Return the releases of a package within the bounds, the newest first.
+
+        If an `index` is given, only that one is asked. Raises WorldError.
+        """
         key = (name, bounds, index)
         if key not in self._releases:
             self._releases[key] = self._recall(*key) or self.list_again(*key)
@@ -101,7 +110,7 @@ class Catalog:
         return found
 
     def has_failed(self, attempt: str) -> bool:
-        """Whether a build or a search on conda-forge has failed in an earlier run. Repeating it would take seconds."""
+        """Return whether a build or a search on conda-forge failed in an earlier run. A repeat would take seconds."""
         is_kept = self._remembers and self._path_of("failed", attempt, "").exists()
         self.has_remembered |= is_kept
         return is_kept
@@ -114,7 +123,7 @@ class Catalog:
                 self._path_of("failed", attempt, "").unlink()
 
     def is_shared(self, index: str) -> bool:
-        """Whether this is the public index, or one that this machine uses for all projects."""
+        """Return whether this is the public index, or one that this machine uses for all projects."""
         own = [address for kind, address in self._list_sources([]) if "index" in kind]
         return is_public_index(index) or any(is_same_index(index, address) for address in own)
 
@@ -146,7 +155,10 @@ class Catalog:
         return self._downloads[index]
 
     def _is_private_source(self, address: str, mirrors: Sequence[str]) -> bool:
-        """A folder of this machine is no index. Its wheels are announced as local ones."""
+        """Return whether the address is that of a private index.
+
+        A folder on this machine is not one. Its wheels are announced as local ones.
+        """
         if not address.startswith(("http:", "https:")) or any(is_same_index(address, one) for one in mirrors):
             return False
         defaults = [one for kind, one in self._list_sources([]) if kind == "--index-url"]
@@ -156,7 +168,10 @@ class Catalog:
         return not is_public_index(address)
 
     def _may_have_served(self, kind: str, address: str, name: str, found: FoundWheel) -> bool:
-        """uv does not say which index it has used, and an index may keep its files on another host."""
+        """Return whether the wheel may have come from this source, judging by the versions that it lists.
+
+        uv does not say which index it has used, and an index may keep its files on another host.
+        """
         try:
             files = self._list_page(address, False) if kind == "--find-links" else self._list_index(address, name)
         except WorldError:  # some indexes refuse every name that they lack
@@ -188,7 +203,10 @@ class Catalog:
             return self._sources[key]
 
     def _list_files(self, name: str, index: str) -> list[IndexFile]:
-        """A project that names the public index gets this machine's mirror of it."""
+        """Return the files of a package on `index`, or on the configured sources if that is empty.
+
+        A project that names the public index gets this machine's mirror of it.
+        """
         is_public = bool(index) and is_public_index(index)
         if index and not is_public:
             return self._list_index(index, name) or (self._list_page(index, False) if index.startswith("file:") else [])

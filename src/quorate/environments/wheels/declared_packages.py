@@ -1,4 +1,4 @@
-"""What the user has written down for a native job: in the `# /// script` blocks of its steps, and in its project."""
+"""Collects the packages that a native job declares, in the `# /// script` blocks of its steps and in its project."""
 
 from __future__ import annotations
 
@@ -52,9 +52,11 @@ class Hashes(NamedTuple):
 
 
 class Declarations:
-    """The project's `files`, and the scripts with `blocks`. Without a `folder`, nothing on this machine counts. With
-    `nearest`, a line that cannot be read is only a warning. The `unneeded` packages are not required although they
-    are listed."""
+    """The declarations of a job, for any version of Python: the project's `files`, and the scripts with `blocks`.
+
+    Without a `folder`, nothing on this machine counts. With `nearest`, a line that cannot be read is only a warning.
+    The `unneeded` packages are not required although they are listed.
+    """
 
     def __init__(
         self,
@@ -85,7 +87,10 @@ class Declarations:
         return self.for_python(root_python(), is_checked=False).options
 
     def for_python(self, python: str, *, is_checked: bool = True) -> DeclaredPackages:
-        """Markers depend on the full version of Python. Raises a UserError; if `is_checked`, also if files disagree."""
+        """Return the declared packages for a full version of Python, on which markers depend.
+
+        Raises a UserError for an invalid declaration and, if `is_checked`, for files that disagree.
+        """
         if python not in self._by_python:
             self._by_python[python] = DeclaredPackages(self, python)
         if is_checked:
@@ -95,9 +100,12 @@ class Declarations:
 
 
 class DeclaredPackages:
-    """`block` has the packages of the script blocks, and `required` those that the project always installs. `bounds`
-    hold for any package that is locked, and `places` has the file that limits each most. `addresses` has the packages
-    that come from no index, and `options` the lines that name indexes. `entries` are those of a lock file."""
+    """The packages that a job declares for one version of Python.
+
+    `block` has the packages of the script blocks, and `required` those that the project always installs. `bounds` hold
+    for any package that is locked, and `places` has the file that limits each most. `addresses` has the packages that
+    come from no index, and `options` the lines that name indexes. `entries` are those of a lock file.
+    """
 
     def __init__(self, declarations: Declarations, python: str) -> None:
         self.python = python
@@ -137,14 +145,14 @@ class DeclaredPackages:
         return [HEADLESS.get(name, name) for name in dict.fromkeys((*self.block, *listed, *self.entries))]
 
     def holds(self, marker: Marker | str | None, extras: Iterable[str] = ()) -> bool:
-        """Whether it does in the job."""
+        """Return whether the marker holds in the job, without an extra or with one of `extras`."""
         return not marker or any(evaluate_marker(str(marker), self.python, extra) for extra in ("", *extras))
 
     def allows(self, name: str, version: str) -> bool:
         return all(allows(bound, version) for bound in self.bounds.get(name, ()))
 
     def limits(self, name: str) -> str:
-        """Return all bounds of a package as one specifier. A pin stands for all, because they agree with it."""
+        """Return all bounds of a package as one specifier. A pin is returned alone, as the others agree with it."""
         if pin := self.pin(name):
             return f"=={pin}"
         return ",".join(sorted({str(one) for need in self.bounds.get(name, ()) for one in need.specifier}))
@@ -153,7 +161,7 @@ class DeclaredPackages:
         return bool(re.search("<|==|~=", self.limits(name)))
 
     def has_locked_needs(self, name: str) -> bool:
-        """Whether a lock file says what the package needs, so that its metadata does not count."""
+        """Return whether a lock file says what the package needs, so that its metadata does not count."""
         return name in self.entries and self.entries[name].needs is not None
 
     def pin(self, name: str) -> str:
@@ -161,7 +169,7 @@ class DeclaredPackages:
         return max((_pin_in(need) for need in self.bounds.get(name, ())), default="", key=len)
 
     def set_pin(self, name: str, version: str) -> None:
-        """Put another version in place of all that the user has written down for a package."""
+        """Replace all that the user has declared for a package with a pin to `version`, or no pin if it is empty."""
         extras = ",".join(sorted(self.extras_of(name)))
         self.bounds[name] = [Requirement(f"{name}[{extras}]" + (f"=={version}" if version else ""))]
         for known in (self.hashes, self.addresses, self.entries):
@@ -227,7 +235,7 @@ class DeclaredPackages:
         self.warnings += [f"{path.name} is not read in full: {reason}" for path, reason in project.faults]
 
     def _read_lock(self, lock: LockFile) -> None:
-        """A further lock must agree with the first, and adds what that one lacks."""
+        """Add the pins, origins and hashes of a lock. A further lock must agree with the first, and fills its gaps."""
         self._index_names |= lock.indexes
         place = lock.path.name
         has_roots = bool(self.required or self.block or (self.project and self.project.name))
@@ -265,7 +273,10 @@ class DeclaredPackages:
                     raise UnmetPin(what, field="dependencies", fix=f"correct one of them{choose}")
 
     def _leave_out_other_systems(self) -> None:
-        """`pip freeze` writes no markers, so its list has packages that exist only on the author's system."""
+        """Drop the required packages that exist only for other systems, with a warning.
+
+        `pip freeze` writes no markers, so its list has packages that exist only on the author's system.
+        """
         if others := sorted({name for name in self.required if OF_OTHER_SYSTEMS.fullmatch(name)}):
             self.warnings.append(f"these packages exist only for other systems, and are left out: {', '.join(others)}")
         self.required = [name for name in dict.fromkeys(self.required) if name not in others]
@@ -307,7 +318,7 @@ class DeclaredPackages:
                     self.own_indexes.setdefault(name, indexes[source["index"]])
 
     def _add_line(self, line: str, place: str) -> bool:
-        """Returns whether the line counts in the job."""
+        """Add a requirement line if it applies to the job, and return whether it does."""
         try:
             need = _parse_requirement(line)
         except InvalidRequirement:
@@ -357,7 +368,7 @@ def _pin_in(need: Requirement) -> str:
 
 @cache
 def evaluate_marker(marker: str, python: str, extra: str) -> bool:
-    """A marker that cannot be read excludes nothing. Old tools wrote some that are no longer valid."""
+    """Return whether the marker holds in a native job. An invalid one, as old tools wrote, counts as true."""
     versions = {"python_full_version": python, "implementation_version": python}
     versions["python_version"] = ".".join(python.split(".")[:2])
     try:

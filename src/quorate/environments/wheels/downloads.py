@@ -45,13 +45,19 @@ def with_login(address: str, name: str) -> str:
 
 
 def _has_unescaped_password(address: str) -> bool:
-    """A part of such a password counts as the port, and an error about that port would show it."""
+    """Return whether the address has a password with an unescaped `/`, `?` or `#`.
+
+    A part of such a password counts as the port, and an error about that port would show it.
+    """
     return "@" not in urlsplit(address).netloc and without_login(address) != address
 
 
 class Downloads:
-    """`variables` are the settings of uv. An address in them or in `indexes` may have the password for its host.
-    `folder` may have a uv.toml. All methods raise WorldError."""
+    """Fetches pages and files from package indexes.
+
+    `variables` are the settings of uv. An address in them or in `indexes` may have the password for its host. `folder`
+    may have a uv.toml. All methods raise WorldError.
+    """
 
     def __init__(self, variables: Mapping[str, str], indexes: list[str], folder: Path | None) -> None:
         self._variables = variables
@@ -60,7 +66,7 @@ class Downloads:
         self._folder = folder
 
     def fetch_page(self, address: str) -> tuple[str, bytes]:
-        """Return the final address and the content, which is empty if the index has no such page."""
+        """Fetch a page, and return its final address and its content, which is empty if there is no such page."""
         import gzip
 
         with self._open(address, {"Accept": _PAGE_TYPES, "Accept-Encoding": "gzip"}) as response:
@@ -70,7 +76,10 @@ class Downloads:
             return response.url, (gzip.GzipFile(fileobj=response) if is_compressed else response).read(PAGE_BYTES_MAX)
 
     def fetch_file(self, address: str, name: str, sha256: str) -> Path:
-        """Return the file's place on this machine. Raises InvalidField if it has another hash than `sha256`."""
+        """Download a file unless it is local or cached, and return its path.
+
+        Raises InvalidField if its hash is not `sha256`.
+        """
         address = address.partition("#")[0]
         if address.startswith("file:"):
             path = Path(unquote(urlsplit(address).path))
@@ -88,7 +97,7 @@ class Downloads:
         return path
 
     def has_password(self, index: str) -> bool:
-        """Whether the address, a variable or .netrc has a password for this index."""
+        """Return whether the address, a variable or .netrc has a password for this index."""
         from quorate.execute.packages.connections import find_login  # slow to import
 
         with suppress(ValueError):  # a password with an unescaped `/` looks like a port
@@ -160,7 +169,7 @@ class Downloads:
 
 
 def hash_of(path: Path) -> str:
-    """Raises WorldError."""
+    """Return the SHA-256 of a file in hexadecimal. Raise WorldError if it cannot be read."""
     try:
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()

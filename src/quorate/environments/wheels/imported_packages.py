@@ -43,10 +43,13 @@ _UNDECLARED_OPTIONS = {"pandas": ("bottleneck", "numexpr")}
 
 
 class WantedPackages:
-    """`extras` has each package to lock; the script can do without the `optional` ones. Those in `carried` travel as
+    """Collects the packages that a native job needs.
+
+    `extras` has each package to lock; the script can do without the `optional` ones. Those in `carried` travel as
     files. `records` has the metadata of the installed copies that stand behind a package, and `preferred` the versions
     of the user's Python. Those come only from the `trusted` ones among the `environments`; the others serve a module
-    that nothing else has. If conda brings packages, the job `may_have_any` module."""
+    that nothing else has. If conda brings packages, the job `may_have_any` module.
+    """
 
     def __init__(
         self,
@@ -75,7 +78,7 @@ class WantedPackages:
             self.add(name)
 
     def add_import(self, module: str, reach: Reach) -> bool:
-        """Returns whether a package for it is known. Raises MissingPackage."""
+        """Add the packages that provide an imported module, and return whether any is known. Raises MissingPackage."""
         environment, place = self._place_of(module, reach)
         owners = owners_of(place, environment) if environment and place else []
         owners = [HEADLESS.get(name, name) for name in owners]
@@ -122,8 +125,10 @@ class WantedPackages:
         self.add(name, is_optional=is_optional)
 
     def add_optional_dependencies(self) -> None:
-        """Add what the imported packages and their needs use only if it is installed, as far as the user's environment
-        has it. The options of these options would bring most of a large environment, so they are left out."""
+        """Add the optional dependencies of the imported packages and their needs, if the user has them installed.
+
+        Their own optional dependencies are left out, as they would bring most of a large environment.
+        """
         due = dict(self._imported_from)
         names = list(due)
         for name in names:
@@ -159,7 +164,7 @@ class WantedPackages:
                 raise UnmetPin(fault.message, field=declared.places.get(name, "dependencies"), fix=fix) from None
 
     def add_mentioned(self, code: str) -> None:
-        """A text may name a listed package for a library to load, as an engine, a format or a driver."""
+        """Add, as optional, the listed packages that a string in the code names, such as an engine or a driver."""
         words = set(map(normalised, re.findall(r"""["'+]([a-z]\w{3,})(?:["']|://)""", code)))
         for name in self.declared.project.lines if self.declared.project else ():
             if words & {name, name.removeprefix("python-"), name.removesuffix("py"), name.removesuffix("-engine")}:
@@ -167,8 +172,11 @@ class WantedPackages:
                     self.add(name, is_optional=True)
 
     def add_if_used_here(self, name: str) -> None:
-        """For a package whose mere presence changes what another one computes. A project with pins has said whether
-        it is there, unless its own environment has it."""
+        """Add a package as optional if the user's own runs seem to have it.
+
+        This is for a package whose mere presence changes what another one computes. A project with pins already lists
+        all that it wants, so there the package is added only if the project's own environment has it.
+        """
         declared = self.declared
         if declared.entries or any(map(declared.pin, declared.required)):
             is_used = not declared.hashes and any(each.name and name in each.records for each in self._trusted)
@@ -178,7 +186,7 @@ class WantedPackages:
             self.add(name, is_optional=True)
 
     def guess(self, module: str) -> bool:
-        """Adds the listed packages that may have a module whose package is not known. Returns whether there is one."""
+        """Add the listed packages that may provide a module of unknown origin. Return whether the job may have it."""
         project = self.declared.project
         if project and advice_on_own(module, [project.folder]):
             return False
@@ -193,7 +201,7 @@ class WantedPackages:
         return is_open or bool(names)
 
     def add(self, name: str, environment: Environment | None = None, *, is_optional: bool = False) -> None:
-        """`environment` is the Python in which the user has it."""
+        """Add a package, to be locked or carried as files. `environment` is the Python in which the user has it."""
         if name in self.carried or name == "quorate":
             return
         if name not in self.extras:
@@ -209,13 +217,16 @@ class WantedPackages:
             self.optional.discard(name)
 
     def carry(self, name: str) -> bool:
-        """Lets the user's pure copy travel in place of a wheel, if there is one."""
+        """Send the user's installed pure copy of a package in place of a wheel. Return whether a copy was added."""
         is_settled = self.declared.pin(name) or name in self.declared.addresses
         among = self._environments if is_settled else self._trusted
         return name not in self.carried and any(self._carry_from(name, each) for each in among)
 
     def _less_used(self, module: str) -> list[str]:
-        """A project that lists other packages may have the module from one of those."""
+        """Return the less common package that is known for the module, or an empty list if it may be the wrong one.
+
+        A project that lists other packages may have the module from one of those.
+        """
         name = LESS_USED.get(module, "")
         declared = self.declared
         is_own = declared.folder and advice_on_own(module, [declared.folder])
@@ -227,7 +238,10 @@ class WantedPackages:
         return name in self.declared.names and not (project and name == project.name)
 
     def _place_of(self, module: str, reach: Reach) -> tuple[Environment | None, Path | None]:
-        """An import that may fail counts only in the likeliest Python: there the user sees what the script does."""
+        """Return the first environment that has the module, and the module's path there.
+
+        An import that may fail harmlessly is looked up only in the likeliest Python, where the user runs the script.
+        """
         for environment in self._environments[: None if reach else 1]:
             if place := environment.place_of(module):
                 return environment, place
@@ -289,6 +303,6 @@ def _versions(environment: Environment) -> dict[str, str]:
 
 
 def _version(record: Path) -> str:
-    """Without the mark of a local build. Empty if the folder's name has no standard one."""
+    """Return the version in a metadata folder's name, without a local suffix. It is empty if it is not standard."""
     found = re.search(r"-(\d+(\.\d+)*((a|b|rc|\.post|\.dev)\d+)*)($|[-+])", record.stem)
     return found[1] if found else ""

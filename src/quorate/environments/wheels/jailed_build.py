@@ -73,8 +73,10 @@ output.close()
 
 
 def build_in_jail(archives: Mapping[str, bytes], python: str, note: Callable[[str], None]) -> bytes | None:
-    """`archives` has source.zip and setuptools.whl, and `python` is the job's version. Returns the wheel, or None if
-    the build fails. Its bytes are a stranger's. Raises WorldError."""
+    """Build a wheel in a jail, and return its untrusted bytes, or None if the build fails.
+
+    `archives` has source.zip and setuptools.whl, and `python` is the job's version. Raises WorldError.
+    """
     with ThreadPoolExecutor(1) as thread:  # this one may run a loop already
         return thread.submit(asyncio.run, _build(archives, python, note)).result()
 

@@ -57,8 +57,11 @@ _NUMPY_LIMITS = (("2021-01-30", "<1.24"), ("2024-03-30", "<2"))
 
 
 class PackageSources(NamedTuple):
-    """`lock_conda` takes the versions that must come from conda-forge, and those that hold if it brings a package. An
-    environment file of conda may be `in_charge`. Unpinned packages are from before `as_of`, a time in ISO 8601."""
+    """The solvers, indexes and options that `Locking` uses.
+
+    `lock_conda` takes the versions that must come from conda-forge, and those that hold if it brings a package. An
+    environment file of conda may be `in_charge`. Unpinned packages are from before `as_of`, a time in ISO 8601.
+    """
 
     uv: Uv
     catalog: Catalog
@@ -70,8 +73,11 @@ class PackageSources(NamedTuple):
 
 
 class Locking:
-    """After `wheels`, `conda` has the conda packages, and `made` the packages whose wheels were made from source.
-    `has_other_versions` says whether a version of the user's Python could not be kept."""
+    """Locks the wanted packages of one job.
+
+    After `wheels`, `conda` has the conda packages, and `made` the packages whose wheels were made from source.
+    `has_other_versions` says whether a version of the user's Python could not be kept.
+    """
 
     def __init__(self, wanted: WantedPackages, sources: PackageSources) -> None:
         self._wanted = wanted
@@ -100,7 +106,7 @@ class Locking:
         self.warnings: list[str] = []
 
     def wheels(self) -> dict[str, FoundWheel]:
-        """Return them by package. Raises a UserError, or a WorldError if an index fails."""
+        """Lock the packages, and return the wheel of each. Raise a UserError, or a WorldError if an index fails."""
         if self._sources.in_charge:
             self._lock_conda()
         self._settle_pins()
@@ -121,7 +127,10 @@ class Locking:
         return wheels
 
     def _lock_conda(self, *, is_loose: bool = False) -> None:
-        """conda-forge lacks some patch releases. If `is_loose`, it solves with others, and wheels take their place."""
+        """Lock the conda packages, and store the result in `conda`.
+
+        conda-forge lacks some patch releases. If `is_loose`, it solves with others, and wheels take their place.
+        """
         declared = self._declared
         names = declared.bounds.keys() - self._conda_pins.keys() if self._conda_pins or self._sources.in_charge else ()
         pins = {name: pin for name in sorted(names) if (pin := declared.pin(name))}
@@ -145,7 +154,10 @@ class Locking:
         )
 
     def _settle_pins(self) -> None:
-        """uv would stop at the first pin without a wheel, and would not look at the origins that a lock names."""
+        """Find a file for each pinned package before uv is asked, and limit numpy for old pins.
+
+        uv would stop at the first pin without a wheel, and would not look at the origins that a lock names.
+        """
         declared = self._declared
         wanted = self._wanted
         wanted.add_locked_needs()
@@ -261,7 +273,10 @@ class Locking:
         )
 
     def _try_locked_entries(self, answer: UvAnswer) -> bool:
-        """A package outside the lock may need one that the lock has, with its own origin and hashes."""
+        """Add the packages of uv's answer that a lock file has but that were not yet wanted.
+
+        A package outside the lock may need one that the lock has, with its own origin and hashes.
+        """
         names = sorted(answer.packages.keys() & self._declared.entries.keys() - self._wanted.extras.keys())
         for name in names:
             self._wanted.extras[name] = set()
@@ -285,7 +300,7 @@ class Locking:
         return True
 
     def _next_release(self, name: str, bounds: str) -> Release | None:
-        """Return the newest one that has not been tried yet."""
+        """Return the newest release within the bounds that has not been tried yet, or None."""
         tried = self._tried.get(name, [])
         if len(tried) >= VERSIONS_MAX or name in self._declared.addresses or name in self.conda.distributions:
             return None
@@ -373,7 +388,10 @@ class Locking:
         return True
 
     def _try_later_date(self, name: str, bounds: str) -> bool:
-        """A pinned package, or the runner of a notebook, may need one that was published after the date."""
+        """Allow a package its first wheel from after `--as-of`.
+
+        A pinned package, or the runner of a notebook, may need a package that was published after the date.
+        """
         if name in self._own_dates or name in (*self._wanted.named, *self._declared.required):
             return False
         try:
@@ -387,7 +405,10 @@ class Locking:
         return first is not None
 
     def _try_keeping_both_pins(self, refusal: Refusal) -> bool:
-        """Until 2020, pip installed versions that contradict each other, and `pip freeze` wrote them down."""
+        """Override a package's bound on a dependency if it contradicts the user's pin, with a warning.
+
+        Until 2020, pip installed versions that contradict each other, and `pip freeze` wrote them down.
+        """
         declared = self._declared
         for user, name, bounds in refusal.needs:
             is_frozen = all(declared.pin(each) and each not in declared.block for each in (user, name))
@@ -445,7 +466,10 @@ class Locking:
         return True
 
     def _try_newer_versions(self, answer: UvAnswer) -> bool:
-        """Without a word, uv goes back by years to a version that it can use, and whose needs it can use."""
+        """Supply the newest version of a package for which uv chose an older one, or else note the reason.
+
+        uv silently goes back by years to find a version that it can use, together with its dependencies.
+        """
         question = self._question()
         for name, newest in self._newest_versions(question, answer).items():
             version = answer.packages[name][0].wheel.version if name in answer.packages else newest
@@ -463,7 +487,11 @@ class Locking:
         return False
 
     def _newest_versions(self, question: UvQuestion, answer: UvAnswer) -> dict[str, str]:
-        """Today, well-known packages and their needs have wheels. At an earlier date, any package may lack one."""
+        """Return the newest version of each unpinned package for which uv may have chosen an older one.
+
+        Without a date, well-known packages are skipped, as they and their needs have wheels today. At an earlier date,
+        any package may lack one.
+        """
         settled = {*self._declared.addresses, *self.conda.distributions, *filter(self._declared.pin, answer.packages)}
         if not question.as_of:
             settled |= WELL_KNOWN.union(INSTALLERS)
@@ -475,7 +503,7 @@ class Locking:
         return {name: release.version for name in names if (release := self._files.newest(name, question.as_of))}
 
     def _try_headless_editions(self, answer: UvAnswer) -> bool:
-        """Another package may have asked for OpenCV with windows."""
+        """Replace OpenCV with its headless edition, if another package has asked for the desktop one."""
         names = HEADLESS.keys() & answer.packages.keys() - self._excluded - self.conda.distributions.keys()
         for name in names:
             self._excluded.add(name)
@@ -496,7 +524,11 @@ class Locking:
         raise hash_mismatch(best.file_name, best.sha256.hex(), hashes)
 
     def _require_hashes(self, wheels: dict[str, FoundWheel]) -> None:
-        """A file with hashes is meant to be complete. What only the job's runner needs is merely named."""
+        """Raise UnmetPin if the project lists hashes, but none for a package that it needs.
+
+        A file with hashes is meant to be complete. What only the job's runner needs gets a warning instead, as does
+        every package with `--nearest-versions`.
+        """
         declared = self._declared
         wanted = self._wanted
         if not declared.hashes:
@@ -522,7 +554,10 @@ class Locking:
             self.warnings.append(f"{place} has no hashes for {some(others)}, so their hashes are those of the index")
 
     def _drop_cuda(self, wheels: dict[str, FoundWheel]) -> None:
-        """xgboost loads NCCL only for several GPUs. torch does not start without its CUDA libraries."""
+        """Remove xgboost's NCCL from `wheels`, or else add a note about the size of the CUDA libraries.
+
+        xgboost loads NCCL only for several GPUs. torch does not start without its CUDA libraries.
+        """
         cuda = [name for name in wheels if name.startswith("nvidia-") and name not in self._wanted.named]
         size = f"{sum(wheels[name].wheel.size_bytes for name in cuda) / 1e6:,.0f} MB"
         if "xgboost" in wheels and len(cuda) == 1 and "nccl" in cuda[0]:

@@ -67,8 +67,10 @@ def take_sealed_files(
 
 
 def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[bytes]:
-    """Put each into the user's store, for a run here and for a node on this machine to lend. Return those that fit
-    into the job."""
+    """Put the local wheels into the user's store, and return the contents of those that fit into the job.
+
+    The store serves a run on this machine, and lets a node on this machine lend them.
+    """
     if not local:
         return []
     from quorate.execute.native.store import NativeStore  # it needs file locks, which not every client has
@@ -87,8 +89,11 @@ def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[by
 
 
 def require_same_as_installed(wanted: WantedPackages, wheels: Mapping[str, FoundWheel], catalog: Catalog) -> None:
-    """A package that the user has installed may be private, and the index may have a stranger's of the same name.
-    Compiled files differ between platforms, so only the Python sources are compared. Raises UnmetPin."""
+    """Raise UnmetPin if a wheel from the index differs from the user's installed copy of that version.
+
+    The installed package may be private, and the index may have a stranger's of the same name. Compiled files differ
+    between platforms, so only the Python sources are compared.
+    """
     for name, record in wanted.records.items():
         found = wheels.get(name)
         if not (found and found.address and record.stem.endswith(f"-{found.wheel.version}")):
@@ -129,7 +134,10 @@ def _rows_of(record: Path) -> list[list[str]]:
 
 
 def _read_small_wheel(path: Path) -> dict[str, bytes]:
-    """Return nothing for one that is large or damaged. Whoever unpacks it says what is wrong."""
+    """Return the files of a small pure wheel, or an empty dict if it is large, compiled or damaged.
+
+    Damage is reported later, when the wheel is unpacked.
+    """
     try:
         with zipfile.ZipFile(path) as archive:
             entries = [entry for entry in archive.infolist() if not entry.is_dir()]

@@ -36,7 +36,7 @@ class Fit(IntEnum):
 
 
 class PinnedFiles:
-    """The files for the `declared` packages. All methods may raise WorldError."""
+    """Finds the releases and files that the `declared` bounds and hashes allow. All methods may raise WorldError."""
 
     def __init__(self, declared: DeclaredPackages, catalog: Catalog) -> None:
         self._declared = declared
@@ -51,7 +51,7 @@ class PinnedFiles:
                 list(threads.map(lambda question: self._catalog.releases(*question), unknown))
 
     def releases(self, name: str, more_bounds: str = "") -> list[Release]:
-        """Return those that the user's bounds allow, the newest first."""
+        """Return the releases of a package that the user's bounds allow, the newest first."""
         bounds = ",".join(filter(None, (self._declared.limits(name), more_bounds)))
         found = self._catalog.releases(name, bounds, self._declared.index_of(name))
         entry = self._declared.entries.get(name)
@@ -84,6 +84,7 @@ class PinnedFiles:
         return min(files, key=lambda file: file.name, default=None)
 
     def fit(self, name: str) -> Fit:
+        """Rate how well this version of Python suits the bounds of a package."""
         releases = self.releases(name)
         if not releases or any(self.wheel_in(name, release) for release in releases):
             return Fit.GOOD
@@ -94,7 +95,7 @@ class PinnedFiles:
         return Fit.SLOWER if name in ONLY_FASTER else Fit.BAD
 
     def fit_strictly(self, name: str) -> Fit:
-        """Also count a pure wheel as worse if the release has compiled ones, but only for other versions of Python."""
+        """Return the `fit`, but rate a pure wheel as slower if the release has compiled ones only for other Pythons."""
         fit = self.fit(name)
         if fit is not Fit.GOOD or not (release := self.newest(name, "")) or not is_compiled(release):
             return fit
@@ -127,7 +128,7 @@ class PinnedFiles:
         return any(map(self._runs, release.files))
 
     def require_known_hashes(self, name: str, release: Release) -> None:
-        """Raises InvalidField if the index has other bytes under the names of the user's files."""
+        """Raise InvalidField if the index's files of the release have other hashes than the user has listed."""
         hashes = self._declared.hashes.get(name)
         files = sorted(
             (file for file in release.files if file.sha256), key=lambda file: rank_of(file.name, self._minor)
@@ -141,7 +142,11 @@ class PinnedFiles:
             raise hash_mismatch(file.name, file.sha256, hashes)
 
     def locked_wheel(self, name: str, file: IndexFile) -> FoundWheel:
-        """A file that providers will not find is downloaded. Raises InvalidField if its hash is not allowed."""
+        """Return the wheel for a file of an index.
+
+        It is downloaded if providers will not find it, or if its hash or size is unknown. Raises InvalidField if its
+        hash is not allowed.
+        """
         if file.is_shared and file.sha256 and file.size_bytes and "+" not in file.name:
             wheel = Wheel(file.name, bytes.fromhex(file.sha256), file.size_bytes)
             return FoundWheel(wheel, address=file.address, uploaded=file.uploaded)
@@ -149,7 +154,7 @@ class PinnedFiles:
         return FoundWheel(found.wheel, address=file.address) if file.is_shared and "+" not in file.name else found
 
     def fetch(self, name: str, file: IndexFile) -> Path:
-        """Return the file's place on this machine. Raises InvalidField if its hash is not allowed."""
+        """Download the file if necessary, and return its path. Raise InvalidField if its hash is not allowed."""
         downloads = self._catalog.downloads(self._declared.index_of(name))
         path = downloads.fetch_file(file.address, file.name, file.sha256)
         if (hashes := self._declared.hashes.get(name)) and not file.sha256 and hash_of(path) not in hashes.allowed:
@@ -160,7 +165,10 @@ class PinnedFiles:
         return rank_of(file.name, self._minor) < NO_RANK and _supports(file.pythons, self._declared.python)
 
     def _is_allowed(self, name: str, file: IndexFile) -> bool:
-        """If the index states no hash, the download is checked."""
+        """Return whether the file supports this Python and has an allowed hash.
+
+        If the index states no hash, the download is checked instead.
+        """
         hashes = self._declared.hashes.get(name)
         has_hash = not hashes or not file.sha256 or file.sha256 in hashes.allowed
         return has_hash and _supports(file.pythons, self._declared.python)

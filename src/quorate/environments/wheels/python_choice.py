@@ -39,9 +39,12 @@ _RANGE = f"Python {PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
 
 
 class PythonChoice(NamedTuple):
-    """`version` is a minor version, or a full one if the project pins that. `place` names what has decided, and is
-    empty for the default. A choice that `is_required` is the only one that the project allows. Otherwise it
-    has `allowed` several minor versions. If it `is_for_pins`, the packages in `place` have decided."""
+    """The version of Python chosen for a job, and the reason.
+
+    `version` is a minor version, or a full one if the project pins that. `place` names what has decided, and is empty
+    for the default. A choice that `is_required` is the only one that the project allows. Otherwise it has `allowed`
+    several minor versions. If it `is_for_pins`, the packages in `place` have decided.
+    """
 
     version: str
     place: str = ""
@@ -71,7 +74,7 @@ def python_of_date(moment: datetime) -> PythonRequest:
 
 
 def _python_of_day(day: str) -> str:
-    """A date never selects a newer version than the root, which needs no download."""
+    """Return the newest Python that was usable on the day, but none newer than the root's, which needs no download."""
     older = PYTHON_VERSIONS[: PYTHON_VERSIONS.index(PYTHON_VERSION) + 1]
     return next((minor for minor in reversed(older) if USABLE_SINCE[minor] <= day), older[0])
 
@@ -84,9 +87,12 @@ def choose_python(
     *,
     follows_pins: bool = False,
 ) -> PythonChoice:
-    """`syntax` has what the sources need. `hints` are versions that the user has worked with, the most telling first.
+    """Choose the version of Python for a native job.
+
+    `syntax` has what the sources need. `hints` are versions that the user has worked with, the most telling first.
     Without a hint, a choice that `follows_pins` also avoids a Python for which the pinned packages were not made,
-    although they can be installed on it. Raises UnmetPin, or a WorldError if an index fails."""
+    although they can be installed on it. Raises UnmetPin, or a WorldError if an index fails.
+    """
     warnings: list[str] = []
     written = [_require_supported(one, declarations.nearest, warnings) for one in declarations.python_requests]
     requests = [*written, *syntax]
@@ -139,8 +145,10 @@ def limited_names(declared: DeclaredPackages) -> list[str]:
 def _best_for_pins(
     candidates: list[str], declarations: Declarations, catalog: Catalog, *, has_hint: bool, is_strict: bool
 ) -> tuple[str, str]:
-    """Also returns the file with a pin that has ruled out the first candidate. A package that merely gets slower does
-    not overrule a hint."""
+    """Return the candidate that suits the pins best, and the file whose pin ruled out the first one, if any.
+
+    A package that merely gets slower does not overrule a hint.
+    """
     scores: dict[str, tuple[int, int]] = {}
     place = ""
     for minor in candidates:

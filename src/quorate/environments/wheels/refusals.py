@@ -22,7 +22,10 @@ _DEPENDS = re.compile(rf"([\w-]+)\S* depends? on ([\w-]+)(?:\[\S*?\])?(?:\{{[^}}
 
 
 class Refusal:
-    """Each list has names of packages. A conflict also names old versions without wheels that uv has tried."""
+    """uv's explanation of a failed resolution, parsed into lists of package names.
+
+    A conflict also names old versions without wheels that uv has tried.
+    """
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -38,7 +41,7 @@ class Refusal:
         return next((bounds for _, other, bounds in self.needs if other == name), "")
 
     def error(self, declared: DeclaredPackages) -> MissingPackage:
-        """The result is an UnmetPin if the user's own bounds or the project's list are at fault."""
+        """Return the error for the user: an UnmetPin if the user's own bounds or the project's list are at fault."""
         clashes = [need for need in self.needs if declared.limits(need[1]) and need[1] not in self.without_wheel]
         blamed = [*(need[1] for need in clashes[-1:]), *self.without_wheel, *self.absent]
         name = blamed[0] if blamed else ""

@@ -41,8 +41,11 @@ _NEEDS_COMPILER = re.compile(rb"ext_modules|cffi_modules|cythonize|rust_extensio
 
 
 class SourceBuild(NamedTuple):
-    """A release, and the minor version of the job's Python. If it `is_fallback`, the package has compiled parts, and
-    its own setup.py must do without them when it finds no compiler."""
+    """A release to build from source, and the minor version of the job's Python.
+
+    If it `is_fallback`, the package has compiled parts, and its own setup.py must do without them when it finds no
+    compiler.
+    """
 
     name: str
     version: str
@@ -65,12 +68,15 @@ def made_wheel_path(build: SourceBuild, sha256: str) -> Path:
 
 
 def has_unconfirmed_needs(wheel: Path) -> bool:
-    """Whether a made wheel has the needs that its archive stores, although only a build could have told them."""
+    """Return whether a made wheel's dependencies come from its archive, although only a build could confirm them."""
     return wheel.with_name(_UNCONFIRMED).exists()
 
 
 def make_wheel(archive: Path, build: SourceBuild, catalog: Catalog, note: Callable[[str], None]) -> Path | None:
-    """Return None if the package needs a compiler, or cannot be built. Raises WorldError."""
+    """Make a pure wheel from a source archive, and return its path in the cache.
+
+    Returns None if the package needs a compiler, or cannot be built. Raises WorldError.
+    """
     path = made_wheel_path(build, hash_of(archive))
     metadata = f"{build.info}/METADATA"
     try:
@@ -181,7 +187,10 @@ def _without_top_folder(members: dict[str, bytes]) -> dict[str, bytes]:
 
 
 def _listed_files(members: dict[str, bytes], info: str) -> dict[str, bytes] | None:
-    """The metadata does not tell where scripts and data files belong."""
+    """Return the files to install according to the archive's metadata, or None if only a build can tell.
+
+    The metadata does not tell where scripts and data files belong.
+    """
     if re.search(rb"data_files|\bscripts\s*=", members.get("setup.py", b"") + members.get("setup.cfg", b"")):
         return None
     try:

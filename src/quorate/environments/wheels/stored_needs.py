@@ -14,7 +14,10 @@ _NEEDS = ("install_requires", "extras_require")
 
 
 def has_reliable_needs(members: Mapping[str, bytes]) -> bool:
-    """`members` are the files of the archive, without its top folder. None of them runs."""
+    """Return whether any build would give the dependencies that the archive's metadata states.
+
+    `members` are the files of the archive, without its top folder. None of them runs.
+    """
     headers = members.get("PKG-INFO", b"").replace(b"\r", b"").partition(b"\n\n")[0]
     version = re.search(rb"(?mi)^Metadata-Version: *(\d{1,3})\.(\d{1,3})", headers)
     # Since version 2.2, a field that a build may change must be marked (PEP 643).
@@ -40,7 +43,10 @@ def _states_constant_needs(script: ast.Module) -> bool:
 
 
 def _is_constant(value: ast.expr, script: ast.Module) -> bool:
-    """A variable counts if its only other use is an assignment of a literal at the top level."""
+    """Return whether the expression is a literal.
+
+    A variable counts as one if its only other use is an assignment of a literal at the top level.
+    """
     if isinstance(value, ast.Name):
         name = value.id
         assignments = [node for node in script.body if isinstance(node, ast.Assign) and len(node.targets) == 1]

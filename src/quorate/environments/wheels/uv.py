@@ -57,12 +57,15 @@ class Described(msgspec.Struct, frozen=True):
 
 
 class UvQuestion(msgspec.Struct, frozen=True):
-    """`preferred` versions give way if they have no wheel. Each of the `options` has the form --NAME=VALUE. `python` is
-    a full version; without it, the root's counts.
+    """The input of one resolution by uv.
+
+    `preferred` versions give way if they have no wheel. Each of the `options` has the form --NAME=VALUE. `python` is a
+    full version; without it, the root's counts.
 
     A `fixed` package has no other version. An `offered` version competes with those of the index. For both, the answer
-    has a stand-in for a wheel. A `repaired` version keeps its wheels. Files that are younger than `as_of` do not
-    count, unless their package has one of the `own_dates`; an empty date lifts the limit."""
+    has a stand-in for a wheel. A `repaired` version keeps its wheels. Files that are younger than `as_of` do not count,
+    unless their package has one of the `own_dates`; an empty date lifts the limit.
+    """
 
     requirements: list[str]
     constraints: list[str]
@@ -81,8 +84,11 @@ class UvQuestion(msgspec.Struct, frozen=True):
 
 
 class FoundWheel(msgspec.Struct, frozen=True):
-    """`path` is its file on this machine, if providers will not find it on their indexes. `address` is where an index
-    has it, and `uploaded` the time since when, in ISO 8601."""
+    """A chosen wheel, and where to find it.
+
+    `path` is its file on this machine, if providers will not find it on their indexes. `address` is where an index has
+    it, and `uploaded` the time since when, in ISO 8601.
+    """
 
     wheel: Wheel
     path: str = ""
@@ -96,14 +102,17 @@ class FoundWheel(msgspec.Struct, frozen=True):
 
 
 class UvAnswer(msgspec.Struct, frozen=True):
-    """The wheels of each package that fit, the best first. Or else uv's `refusal`."""
+    """The result of a resolution: the fitting wheels of each package, the best first, or else uv's `refusal`."""
 
     packages: dict[str, list[FoundWheel]] = {}
     refusal: str = ""
 
 
 class Uv:
-    """`folder` is where uv looks for the user's settings. Without `remembers`, earlier answers do not count."""
+    """Runs uv's resolver, and caches its answers.
+
+    `folder` is where uv looks for the user's settings. Without `remembers`, earlier answers do not count.
+    """
 
     def __init__(self, folder: Path | None, *, remembers: bool = True) -> None:
         self._folder = folder
@@ -114,7 +123,7 @@ class Uv:
         self.has_remembered = False
 
     def answer(self, question: UvQuestion) -> UvAnswer:
-        """Raises WorldError or MissingPackage."""
+        """Return the cached answer to the question, or ask uv. Raises WorldError or MissingPackage."""
         if not question.requirements:
             return UvAnswer()
         path = self._kept / f"{self._key(question)}.json"
@@ -140,7 +149,10 @@ class Uv:
         return self.new[path]
 
     def keep(self) -> None:
-        """Call it once a lock stands. Only the refusals on the way to one are worth keeping."""
+        """Store the new answers in the cache.
+
+        Call this only after locking has succeeded, because a refusal is worth keeping only if it led to a lock.
+        """
         for path, answer in self.new.items():
             store_json(path, answer)
 
@@ -177,7 +189,10 @@ class Uv:
         return settings, sorted(os.stat(place).st_mtime_ns for place in places if os.path.exists(place))
 
     def _key(self, question: UvQuestion) -> str:
-        """A question that release 0.3.0 could ask has the same key, so that an unfinished map finds its jobs again."""
+        """Return the cache key of a question.
+
+        A question that release 0.3.0 could ask keeps the key it had there, so that an unfinished map finds its jobs.
+        """
         fields = {
             name: msgspec.Raw(msgspec.json.encode(value, order="deterministic"))
             for name, value in msgspec.structs.asdict(question).items()
@@ -240,7 +255,10 @@ def minor_of(python: str) -> str:
 
 
 def _choose_cache(scratch: Path) -> Path:
-    """The user's own cache of uv cannot serve, because `run_uv` makes builds impossible in the one that it gets."""
+    """Return a cache folder for uv: Quorate's own, or one in `scratch` if that is not writable.
+
+    The user's own cache of uv cannot serve, because `run_uv` makes builds impossible in the one that it gets.
+    """
     cache = cache_folder() / "uv"
     with suppress(OSError):
         cache.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -248,7 +266,7 @@ def _choose_cache(scratch: Path) -> Path:
 
 
 def _add_repairs(settings: dict[str, Any], repaired: list[Described]) -> dict[str, Any]:
-    """uv takes them only from its file of settings."""
+    """Return the settings with the repaired metadata added. uv accepts such metadata only in a file of settings."""
     repairs = [{"name": one.name, "version": one.version, "requires-dist": list(one.needs)} for one in repaired]
     stated = settings.get("dependency-metadata")
     return settings | {"dependency-metadata": [*(stated if isinstance(stated, list) else ()), *repairs]}
@@ -294,7 +312,10 @@ def _write_stand_ins(packages: list[Described], folder: Path) -> list[str]:
 
 
 def _project_of(question: UvQuestion) -> str:
-    """uv binds a package to an index only for a project that depends on it."""
+    """Return a pyproject.toml that binds packages to their own indexes.
+
+    uv binds a package to an index only for a project that depends on it.
+    """
     required = {re.split(r"[^\w-]", line)[0] for line in question.requirements}
     names = sorted(required & question.own_indexes.keys())
     lines = ["[project]", 'name = "quorate-job"', 'version = "0"', f"dependencies = {json.dumps(names)}"]
@@ -306,7 +327,7 @@ def _project_of(question: UvQuestion) -> str:
 
 
 def _refusal(said: str) -> str:
-    """Raises an error, unless uv has found that there is no solution."""
+    """Return uv's explanation of why there is no solution. Raise an error for any other failure of uv."""
     said = hide_logins(" ".join(said[max(0, said.find("error: ")) :].split()))
     causes = said.removeprefix("error: ").partition(" hint: ")[0].split(" cause: ")
     if BUILDS_FOLDER in said:
@@ -328,7 +349,7 @@ def _refusal(said: str) -> str:
 
 
 def file_name_in(file: dict[str, Any]) -> str:
-    """Return the name in the table that a lock has for a file."""
+    """Return the file name from a lock's table for one file."""
     return os.path.basename(file.get("name") or file.get("path") or unquote(urlsplit(file.get("url", "")).path))
 
 

@@ -21,7 +21,10 @@ RECHECK_S = 7 * 24 * 3600
 
 
 def warn_of_yanked(wheels: Mapping[str, FoundWheel], declared: DeclaredPackages, catalog: Catalog) -> list[str]:
-    """uv takes a yanked file only for a pin, so at first only those are looked at."""
+    """Return a warning for each locked wheel that was yanked from its index.
+
+    uv takes a yanked file only for a pin, so the first check covers only pinned packages.
+    """
     listed = {name: found.wheel for name, found in wheels.items() if found.address}
     if not listed:
         return []
