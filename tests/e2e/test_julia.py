@@ -28,4 +28,5 @@ def test_a_julia_script_is_published_and_rerun(capfd, monkeypatch, tmp_path):
         assert (made.code, made.out) == (0, '3.0 ["-n", "3"]\n'), made
         assert "does not read Project.toml" in made.err
         assert zipfile.ZipFile("study.zip").read("in/tools.jl") == b"double(x) = 2x"
-        assert cli("rerun", "study.zip").out == "same     output and 1 file\n"
+        assert cli("rerun", "study.zip", "--from", ".").out == "same     output and 1 file\n"
+        assert "is code" in cli("run", "model.jl", "--withhold", "model.jl", "--bundle", "other.zip").err

@@ -27,6 +27,7 @@ from tests.support.wheels import needing
 
 from quorate import Draft, connect
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.package_download import from_peers
 from quorate.client.teams.tenant_join import join_tenant
 from quorate.errors import QuorateError
@@ -49,7 +50,6 @@ from quorate.products.clauses.audit.links.job import check_program
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.products.clauses.rules.step_files import step_workspace
 from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed
-from quorate.scripts.asked_limits import AskedLimits
 
 pytestmark = pytest.mark.slow
 INDEXES: dict[str, LoopbackIndex] = {}

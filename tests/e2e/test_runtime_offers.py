@@ -10,13 +10,12 @@ from tests.support.commands import quorate
 from tests.support.network import running, until
 from tests.support.runtimes import copy_runtime, needs_runtime
 
-from quorate.client.drafting.defaults import least_demanding
+from quorate.client.drafting.defaults import AskedLimits, least_demanding
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.runtimes.folder import VARIABLE
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.receipt.verify import check
-from quorate.scripts.asked_limits import AskedLimits
 
 pytestmark = pytest.mark.slow
 

@@ -14,8 +14,8 @@ from tests.support.repository import ROOT
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
 from quorate import Job, connect
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.model.units import MIB
-from quorate.scripts.asked_limits import AskedLimits
 
 pytestmark = pytest.mark.slow
 

@@ -19,6 +19,7 @@ from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.market.function import usual_prices
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.sold_functions import voted_on
 from quorate.crypto.digests import value_digest
 from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction, WrongResult
@@ -34,7 +35,6 @@ from quorate.model.transaction import OpenEscrow
 from quorate.model.units import MIB
 from quorate.model.views import JobView
 from quorate.node.deployment.configs import first_config
-from quorate.scripts.asked_limits import AskedLimits
 
 BUILD, OTHER_BUILD = b"1" * 32, b"2" * 32
 BY_MINUTE = prices_of(minute=50)

@@ -13,8 +13,8 @@ from quorate import Job
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.errors import CohortTooLarge, UnaffordableJob
-from quorate.scripts.asked_limits import AskedLimits
 
 pytestmark = pytest.mark.slow
 

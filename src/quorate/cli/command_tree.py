@@ -12,9 +12,9 @@ from cyclopts import App, Group, Parameter
 from quorate import __version__
 from quorate.cli import products
 from quorate.cli.hooks import Command
+from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.options.converters import respell
 from quorate.cli.options.global_options import EVERYWHERE, HELP_ALL, PLAIN, OutputOptions
-from quorate.cli.options.job_commands import JOB_COMMANDS
 from quorate.cli.terminal.render import say_json
 from quorate.node.home import home_path
 

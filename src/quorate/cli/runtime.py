@@ -194,8 +194,7 @@ def _wait_for_offers(program: Program, description: bytes) -> None:
     """If a local network is up, waits until its node has the new offers. The next command may be `quorate run`."""
     from quorate import connect
     from quorate.client.drafting.builder import Builder
-    from quorate.client.drafting.defaults import least_demanding
-    from quorate.scripts.asked_limits import AskedLimits
+    from quorate.client.drafting.defaults import AskedLimits, least_demanding
 
     builder = Builder().program(program, description).workspace(NO_WORKSPACE).array([b""])
     draft = least_demanding(builder.everyday(AskedLimits()).build())

@@ -16,7 +16,7 @@ from starlette.datastructures import ImmutableMultiDict, UploadFile
 from quorate.client.draft import Draft
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM
+from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, refuse_script_options
 from quorate.client.proofs.arguments import named_texts
@@ -28,7 +28,6 @@ from quorate.model.units import MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.verify.methods import choose_proof, method_named
 
 DIGITS_MAX = 18

@@ -20,7 +20,7 @@ CLOCK_MS_MAX = 2**62 // 10**6
 """The shim counts nanoseconds in 64 bits."""
 
 StepKind: TypeAlias = Literal[
-    "python", "module", "notebook", "function", "r", "r_markdown", "r_notebook", "shell", "make", "julia"
+    "python", "module", "notebook", "function", "r", "r_markdown", "r_notebook", "shell", "make"
 ]
 Observer: TypeAlias = Literal["processor_count", "unseeded_random", "variables"]
 Finding: TypeAlias = Literal["random", "zone"]

@@ -28,7 +28,7 @@ from quorate.bundle.signatures import Signer
 from quorate.bundle.wasm_starter import split_starter, with_seed
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import FUEL
+from quorate.client.drafting.defaults import FUEL, AskedLimits
 from quorate.client.drafting.seeds import named_seed
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, OtherVersion
@@ -45,7 +45,6 @@ from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, Program
 from quorate.model.units import HOUR_MS, Millis
 from quorate.model.workspace import RUN_INPUT, RunInput
-from quorate.scripts.asked_limits import AskedLimits
 
 _OWN_RECEIPT = "use the job's receipt to show the vote: quorate receipt JOB"
 

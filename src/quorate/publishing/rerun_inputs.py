@@ -23,6 +23,7 @@ from quorate.publishing.checkouts import (
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.withholding import read_salts, require_withheld_file
 from quorate.scripts.job_files import listed, placed
+from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 
 
 class ReaderInputs(NamedTuple):
@@ -60,6 +61,7 @@ def gather_inputs(run: RecipeRun, options: ReaderInputs, large_folder: Path) -> 
     kept: list[str] = []
     if checkout:
         wanted = [file for file in recipe.inputs if file.path not in files and file.path not in large]
+        wanted = [file for file in wanted if not file.path.endswith(LAUNCHER_SUFFIX)]  # no checkout has one
         taken = read_checkout(checkout, run, [file.path for file in wanted if not file.beside])
         large |= {
             file.path: found for file in wanted if file.beside and (found := find_large_input(checkout, file.path))

@@ -36,6 +36,7 @@ from quorate.files.zip_archives import ZIP_MAGIC
 from quorate.model.workspace import PACKAGES
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.excluded_files import KEY_FILE_BYTES, PRIVATE_KEY, has_password_in_address, has_secret_name
+from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 
 OPENING_SUFFIX = ".opening"
 SALT_BYTES = 32
@@ -118,7 +119,8 @@ def require_withheld_file(file: InputFile, content: bytes, salts: Mapping[str, s
 def require_no_secret_inputs(run: RecipeRun) -> None:
     """Raise PolicyRefused if the bundle would publish a key or a password, or would withhold code."""
     for file in run.recipe.inputs:
-        if file.is_withheld and is_code(file.path, run.files[file.path]):
+        is_step = file.path + LAUNCHER_SUFFIX in run.files
+        if file.is_withheld and (is_step or is_code(file.path, run.files[file.path])):
             said = (
                 f"{printable(name_of(file.path))} is code, which readers must be able to see, so the bundle cannot "
                 "withhold it"

@@ -11,8 +11,8 @@ from quorate.environments.version_options import VersionOptions
 from quorate.model.dataset import DataSet
 from quorate.model.large_files import LocalFile
 from quorate.model.network import LIMITS_MAX
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.scripts.job_files import Named
+from quorate.scripts.named_limits import NamedLimits
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -46,7 +46,7 @@ class RunRequest:
     anonymous: bool = False
     """Keeps the names of folders, the time zone and the times of change on this machine."""
     without: Sequence[str] = ()
-    limits: AskedLimits = field(default_factory=AskedLimits)
+    limits: NamedLimits = field(default_factory=NamedLimits)
     needed: Literal["ask", "send", "skip"] = "ask"
     """What happens if a script needs files of this machine that are not named. Without `ask`, asking is an error."""
     ask: Callable[[str], bool] | None = None

@@ -20,9 +20,9 @@ from quorate.bundle.format import (
 )
 from quorate.bundle.startup_code import require_no_startup_code, require_no_startup_code_in_wheel
 from quorate.bundle.wasm_starter import split_starter
+from quorate.client.drafting.python.starter import Start, starter_file
 from quorate.errors import BadBundle
 from quorate.guest.starter.ipython_notebook import MODULES_OF_IPYTHON
-from quorate.scripts.languages.python.starter import Start, starter_file
 
 pytestmark = pytest.mark.slow
 
@@ -77,7 +77,6 @@ def test_a_file_that_could_run_first_is_named(path):
         ("r_notebook", ".RData"),
         ("r_markdown", "_output.yml"),
         ("r", ".packages/bin/sed"),
-        ("julia", ".packages/bin/julia"),
         *(("notebook", f".packages/{name}/__init__.py") for name in MODULES_OF_IPYTHON.split()),
     ],
 )
@@ -93,12 +92,6 @@ def test_some_files_run_first_only_with_one_kind_of_step(kind, path):
 )
 def test_a_variable_that_could_run_code_is_named(name):
     assert re.search(f"the variable '{re.escape(name)}'.*; fix: ", refusal_of(recipe_of(variables=(f"{name}=a=b",))))
-
-
-def test_variables_of_julia_are_refused_only_with_a_julia_step():
-    variables = ("JULIA_LOAD_PATH=lib",)
-    require_no_startup_code(recipe_of(variables=variables))
-    assert "JULIA_LOAD_PATH" in refusal_of(recipe_of(variables=variables, steps=(step("julia"),)))
 
 
 @pytest.mark.parametrize(

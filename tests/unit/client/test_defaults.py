@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import best_offered, quote_variants, within_caps, within_offers
+from quorate.client.drafting.defaults import AskedLimits, best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
 from quorate.model.codec import decode
@@ -20,7 +20,6 @@ from quorate.model.job import DEFAULT_LIMITS
 from quorate.model.units import HOUR_MS, MIB
 from quorate.model.views import OfferLine
 from quorate.model.workspace import NO_WORKSPACE, RunInput
-from quorate.scripts.asked_limits import AskedLimits
 
 GUESTS = Path(__file__).parents[3] / "examples" / "guests"
 

@@ -7,6 +7,7 @@ import pytest
 from tests.support.scripts import write
 
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.local import machine_limits
@@ -19,7 +20,6 @@ from quorate.model.codec import decode
 from quorate.model.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.units import DAY_MS, MIB
 from quorate.model.workspace import RunInput
-from quorate.scripts.asked_limits import AskedLimits
 
 pytestmark = pytest.mark.slow
 

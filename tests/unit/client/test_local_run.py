@@ -24,12 +24,12 @@ from tests.support.runtimes import needs_runtime, runtimes_visible
 from tests.support.wheels import needing, wheel
 
 import quorate
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.functions import call_batch
 from quorate.client.local.local_run import run_here
 from quorate.client.results.result_files import save_files
 from quorate.errors import InvalidField, RunTimeout
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.scripts.languages.python.unsupported_calls import advice_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]

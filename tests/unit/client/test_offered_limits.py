@@ -10,7 +10,7 @@ from tests.support import guests
 
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import QUORUM, fill_limits
+from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.formatting.run_endings import limit_reached
 from quorate.client.submission.large_jobs import add_sealing_time
@@ -22,7 +22,6 @@ from quorate.model.job import JobLimits
 from quorate.model.network import LIMITS_MAX, NEW_NETWORK_LIMITS
 from quorate.model.units import HOUR_MS, MIB
 from quorate.model.views import OfferLine
-from quorate.scripts.asked_limits import AskedLimits
 
 GIB = 1024 * MIB
 
@@ -31,7 +30,7 @@ def script(**changes: object) -> Draft:
     plain = Job.builder().wasm(guests.ANSWER).public_input(b"").build()
     usual = {
         "program": native_program(NO_PACKAGES, edition=OPEN_EDITION)[0],
-        "limits": fill_limits(AskedLimits(), 1).exact(),
+        "limits": AskedLimits().filled(1).exact(),
         "left_open": frozenset(AskedLimits.__struct_fields__),
         "proof": QUORUM,
     }
@@ -65,7 +64,7 @@ def test_named_limits_old_caps_and_other_shapes_hold() -> None:
 
 def test_the_run_clock_allows_for_sealing_large_results() -> None:
     usual = script()
-    limits = fill_limits(AskedLimits(output_bytes=GIB, run_ms=usual.timeouts.run_ms), 1).exact()
+    limits = AskedLimits(output_bytes=GIB, run_ms=usual.timeouts.run_ms).filled(1).exact()
     assert add_sealing_time(script(limits=limits)).timeouts.run_ms == limits.run_ms + estimate_sealing_ms(GIB)
     assert add_sealing_time(usual) == usual
 

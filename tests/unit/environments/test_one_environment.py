@@ -10,6 +10,7 @@ from tests.support.locking import isolated_project  # noqa: F401
 from tests.support.scripts import write
 from tests.support.wheels import install, needing
 
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.environments.conda import locking
@@ -17,7 +18,6 @@ from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.execute.native import host_requirements
 from quorate.execute.starter_packing import STARTER
 from quorate.files.user_notes import ImportantNote
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.scripts.languages.python.script import packed_script, script_at
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("isolated_project")]

@@ -1,9 +1,7 @@
 /** The layout of a bundle and its JSON documents (docs/spec/bundles.md). */
 import { sha256 } from "@noble/hashes/sha2.js";
 import { BadBundle, OtherVersion } from "../generated/errors.js";
-import type { Step } from "../generated/values.js";
 import { type Bytes, MIB, hex } from "../model/bytes.js";
-import { DESCRIPTION } from "../model/forms.js";
 import { RULES } from "../model/rules.js";
 import {
   type Schema,
@@ -43,9 +41,8 @@ const texts = list(text(32_768), 1024);
 const content = { sha256: digest, size_bytes: amount };
 const beside = orDefault(boolean, false);
 
-const STEP_KINDS = (DESCRIPTION.types.Step!.fields.kind as { words: string[] }).words as Step["kind"][];
 const step = object({
-  kind: oneOf(...STEP_KINDS),
+  kind: oneOf("python", "module", "notebook", "function", "r", "r_markdown", "r_notebook", "shell", "make"),
   path,
   module: path,
   arguments: texts,

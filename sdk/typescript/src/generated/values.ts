@@ -2836,7 +2836,7 @@ export interface MessageServed {
 /**
  * Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow. A
  * slot does not name its term, so the next leader can bring it again. The messages of a slot with a `decision` have
- * run before it was opened, and do not run again (docs/adr/0175).
+ * run before it was opened, and do not run again (docs/adr/services.md).
  */
 export interface MessageSlot {
   readonly type: "message_slot";
@@ -4814,7 +4814,7 @@ export interface StateChange {
  * job.
  */
 export interface Step {
-  readonly kind: "function" | "julia" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "r_notebook" | "shell";
+  readonly kind: "function" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "r_notebook" | "shell";
   readonly path: string;
   readonly module: string;
   readonly arguments: ReadonlyArray<string>;

@@ -16,6 +16,7 @@ from msgspec.structs import asdict
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
+from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.jobs.explain_output import print_explanation
 from quorate.cli.jobs.job_ids import (
     JobArgument,
@@ -36,7 +37,6 @@ from quorate.cli.jobs.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, 
 from quorate.cli.jobs.run_summary import operators_line
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
-from quorate.cli.options.job_commands import JOB_COMMANDS
 from quorate.cli.options.option_cache import PreparedApp
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.foreground import with_client

@@ -23,7 +23,7 @@ from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM
+from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import (
     RunRequest,
@@ -45,7 +45,6 @@ from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
 from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_called, tier_named
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.verify.methods import OWN, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")

@@ -8,7 +8,7 @@ import os
 import stat
 import sys
 
-from quorate.cli.options.job_commands import JOB_COMMANDS
+from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError

@@ -21,9 +21,7 @@ from quorate.client.drafting.defaults import (
     MATCH_MS,
     TRANSFER_MS,
     VERIFY_MS,
-    choose_budget,
-    fill_limits,
-    fill_model_limits,
+    AskedLimits,
     wheels_ms,
 )
 from quorate.client.drafting.input_sources import Source, content_of, module_of
@@ -63,7 +61,7 @@ from quorate.model.transaction import ContractHead
 from quorate.model.units import AMOUNT_MAX, MIB, Digest, MicroCredits, Millis
 from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
-from quorate.scripts.asked_limits import AskedLimits
+from quorate.scripts.named_limits import NamedLimits
 from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:
@@ -438,13 +436,13 @@ class Builder:
         self._limits = ResourceLimits(**msgspec.structs.asdict(limits))
         return self
 
-    def everyday(self, asked: AskedLimits) -> Builder:
+    def everyday(self, asked: NamedLimits) -> Builder:
         """Apply the defaults of `quorate run`: three of four providers must agree, and a program with a workspace gets
         generous limits apart from those in `asked`. `Client.fit` lowers them to what the network offers.
 
         For internal use.
         """
-        self._asked = asked
+        self._asked = AskedLimits(**asked.named)
         return self
 
     def resources(
@@ -838,7 +836,7 @@ class Builder:
         timeouts = self._clocks(limits, given.elements)
         if self._asked is not None:
             rest["hold"] = "named" if "budget_micro" in rest else "usual"
-            rest.setdefault("budget_micro", choose_budget(self._asked, limits.fuel * given.elements))
+            rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
         wish = self._proof.for_way(rest.get("buy")).for_model(self._model.one_in if self._model else None)
         proof, left_open = wish.decided(program, rest, is_everyday=self._asked is not None)
         if rest.get("lanes") and ("transfer_ms" in self._timeouts or "expires_in_ms" in rest):
@@ -982,11 +980,11 @@ class Builder:
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
             if self._usual and self._limits and self._limits.fuel is None:  # a module's usual fuel lasts a model 2 s
-                timed = fill_model_limits(AskedLimits(run_ms=self._limits.run_ms))
+                timed = AskedLimits(run_ms=self._limits.run_ms).of_model()
                 return msgspec.structs.replace(self._limits, fuel=timed.fuel).exact(elements)
             generous = self._workspace or self._usual or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms
-            asked = fill_model_limits(self._asked) if self._asked and self._usual else self._asked
-            usual = fill_limits(asked, elements) if asked and generous else self._usual or ResourceLimits(**named)
+            asked = self._asked.of_model() if self._asked and self._usual else self._asked
+            usual = asked.filled(elements) if asked and generous else self._usual or ResourceLimits(**named)
             return (self._limits or usual).exact(elements)
         memory, fuel, run = TIER_LIMITS[self._tier]
         most = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)

@@ -28,7 +28,7 @@ from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MA
 from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.views import OfferLine, Quote
 from quorate.model.voting_capacity import advise_on_operators
-from quorate.scripts.asked_limits import AskedLimits
+from quorate.scripts.named_limits import NamedLimits
 from quorate.verify.methods import method_of
 
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
@@ -52,35 +52,36 @@ PADDED_LIMITS = {"fuel": 1 << 34, "output_bytes": 64 * KIB}
 """A padded job pays for all of its fuel, and each member sends all of its output."""
 
 
-def fill_limits(asked: AskedLimits, elements: int) -> ResourceLimits:
-    """Return the limits that the user has named, with everyday defaults for the others.
+class AskedLimits(NamedLimits, frozen=True, kw_only=True):
+    """The limits that a user named, with the defaults that follow from them."""
 
-    More time brings more fuel, and more fuel brings more time.
-    """
-    ResourceLimits(**asked.named)  # refuses what is no limit
-    usual = {
-        "memory_bytes": MEMORY_BYTES,
-        "fuel": max(FUEL, min(DAY_MS, asked.run_ms or 0) * FUEL_PER_MS_FAST) // elements,
-        "run_ms": min(DAY_MS, max(HOUR_MS, (asked.fuel or 0) * elements // FUEL_PER_MS_SLOW)),
-        "output_bytes": ARRAY_OUTPUT_BYTES_MAX // elements,
-    }
-    return ResourceLimits(**(usual | asked.named))
+    def filled(self, elements: int) -> ResourceLimits:
+        """Return the limits that the user has named, with everyday defaults for the others.
 
+        More time brings more fuel, and more fuel brings more time.
+        """
+        ResourceLimits(**self.named)  # refuses what is no limit
+        usual = {
+            "memory_bytes": MEMORY_BYTES,
+            "fuel": max(FUEL, min(DAY_MS, self.run_ms or 0) * FUEL_PER_MS_FAST) // elements,
+            "run_ms": min(DAY_MS, max(HOUR_MS, (self.fuel or 0) * elements // FUEL_PER_MS_SLOW)),
+            "output_bytes": ARRAY_OUTPUT_BYTES_MAX // elements,
+        }
+        return ResourceLimits(**(usual | self.named))
 
-def fill_model_limits(asked: AskedLimits) -> AskedLimits:
-    """Give the job of a model a short time, and only the fuel for that time.
+    def of_model(self) -> AskedLimits:
+        """Give the job of a model a short time, and only the fuel for that time.
 
-    Its one provider reports what it has used and nobody checks that, so the fuel is what a liar can charge.
-    """
-    ResourceLimits(**asked.named)  # refuses what is no limit
-    run_ms = asked.run_ms or min(DAY_MS, max(DEFAULT_LIMITS.run_ms, (asked.fuel or 0) // FUEL_PER_MS_SLOW))
-    return msgspec.structs.replace(asked, run_ms=run_ms, fuel=asked.fuel or min(DAY_MS, run_ms) * FUEL_PER_CPU_MS)
+        Its one provider reports what it has used and nobody checks that, so the fuel is what a liar can charge.
+        """
+        ResourceLimits(**self.named)  # refuses what is no limit
+        run_ms = self.run_ms or min(DAY_MS, max(DEFAULT_LIMITS.run_ms, (self.fuel or 0) // FUEL_PER_MS_SLOW))
+        return msgspec.structs.replace(self, run_ms=run_ms, fuel=self.fuel or min(DAY_MS, run_ms) * FUEL_PER_CPU_MS)
 
-
-def choose_budget(asked: AskedLimits, fuel: int) -> MicroCredits:
-    """Return the default budget for a job that has this much `fuel` in all."""
-    asked_for = asked.fuel is not None or fuel > FUEL
-    return MicroCredits(max(BUDGET_DEFAULT_MICRO, asked_for * fuel // MEGA_FUEL * BUDGET_PER_MEGA_FUEL_MICRO))
+    def budget_micro(self, fuel: int) -> MicroCredits:
+        """Return the default budget for a job that has this much `fuel` in all."""
+        asked_for = self.fuel is not None or fuel > FUEL
+        return MicroCredits(max(BUDGET_DEFAULT_MICRO, asked_for * fuel // MEGA_FUEL * BUDGET_PER_MEGA_FUEL_MICRO))
 
 
 class Fitted(NamedTuple):

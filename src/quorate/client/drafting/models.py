@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate.client.draft import ModelTerms, ResourceLimits
-from quorate.client.drafting.defaults import fill_model_limits
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.input_sources import Source, content_of
 from quorate.client.drafting.weight_files import refuse_weights
 from quorate.client.model_worker import MEMORY_BYTES, with_worker
@@ -27,7 +27,6 @@ from quorate.model.program import Program
 from quorate.model.text_encodings import as_utf8
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
-from quorate.scripts.asked_limits import AskedLimits
 
 TOKENIZER, CONFIG = COMPANIONS = ("tokenizer.json", "config.json")
 """The files that belong to a model, as Hugging Face names them. They stay with the client."""
@@ -51,7 +50,7 @@ class ModelStart(NamedTuple):
     def limits(self) -> ResourceLimits:
         """Enough for a usual model: loading takes four times its size."""
         needed = 128 * MIB + 4 * (len(self.model) + len(self.tensors))
-        time = fill_model_limits(AskedLimits()).named
+        time = AskedLimits().of_model().named
         return ResourceLimits(memory_bytes=1 << (needed - 1).bit_length(), output_bytes=16 * MIB, **time)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
-from typing import get_args
+from typing import cast, get_args
 
 import msgspec
 
@@ -14,7 +14,7 @@ from quorate.client.drafting.seeds import choose_seed
 from quorate.client.lanes import Choices, Packing
 from quorate.crypto.digests import blob_digest
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS
-from quorate.errors import UserError
+from quorate.errors import InvalidField, UserError
 from quorate.execute.native.editions import EDITIONS, FIRST_EDITION, Edition
 from quorate.execute.native.program import native_program
 from quorate.files.job_paths import name_of
@@ -26,6 +26,7 @@ from quorate.model.units import Millis
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
 from quorate.scripts.job_files import listed
+from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_launcher
 from quorate.scripts.languages.notebook_cells import read_code
 from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import ReadScript, read_script
@@ -34,7 +35,7 @@ from quorate.scripts.languages.record import Language
 from quorate.scripts.languages.shell.commands import modules_named_in, programs_named_in
 from quorate.scripts.languages.shell.differences import list_shell_differences
 from quorate.scripts.languages.shell.language import SHELL
-from quorate.scripts.languages.table import COMMAND_TYPES, LANGUAGE_OF_KIND, LANGUAGES
+from quorate.scripts.languages.table import COMMAND_TYPES, LANGUAGES
 from quorate.scripts.languages.text_search import text_of
 from quorate.scripts.request import RunRequest, find_large_demand
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, subtracts_times
@@ -80,6 +81,7 @@ class NativeJob:
         imported = {path: content for read in needs.helpers for path, content in read.sources.files.items()}
         files = (*locked.files, *(RunFile(*file) for file in imported.items() if file[0] not in self._files))
         files += describe_environment(shell_text, needs, locked.versions, note)
+        files += self._write_launchers()
         packing = Packing(
             choices=(),
             files=files,
@@ -92,17 +94,23 @@ class NativeJob:
         )
         settings = RunFile(SETTINGS_FILE, encode(self._settings(surroundings, files)))
         packing_with_settings = packing._replace(files=(*files, settings), name=SETTINGS_FILE)
-        oldest = max(LANGUAGE_OF_KIND[step.kind].first_edition for step in self._steps)
         packings = [
             packing_with_settings._replace(choices=_choices(locked.lock, locked.dependencies, makers, edition))
             for edition in reversed(EDITIONS)
-            if edition.number >= oldest
+            if edition.has_starter
         ]
         if first_edition := self._for_first_edition(packing, locked, surroundings, makers):
             packings.append(first_edition)
         if self._steps[0].kind == "function":  # an unfinished map of an earlier release must find its jobs again
             return packings[-1]
         return packings[0]._replace(older=tuple(packings[1:]))
+
+    def _write_launchers(self) -> tuple[RunFile, ...]:
+        """Return the launchers that the steps need. Raises InvalidField if a file of the user has such a name."""
+        launchers = {write_launcher(command, step.path) for step in self._steps if (command := _find_launcher(step))}
+        if taken := sorted(file.path for file in launchers if file.path in self._files):
+            raise InvalidField(f"the job needs the name {taken[0]} for its own file", field="file", fix="rename yours")
+        return tuple(sorted(launchers, key=lambda file: file.path))
 
     def _for_first_edition(
         self, packing: Packing, locked: LockedPackages, surroundings: JobSurroundings, makers: Sequence[str]
@@ -213,7 +221,7 @@ class NativeJob:
 
 
 def _sort_by_language(
-    sources: Mapping[str, bytes], kinds: Mapping[str, StepKind | None], shell_texts: Mapping[str, str]
+    sources: Mapping[str, bytes], kinds: Mapping[str, str | None], shell_texts: Mapping[str, str]
 ) -> dict[Language, dict[str, bytes]]:
     """Return the code of the job for each language whose interpreter comes from conda-forge."""
     code = {}
@@ -231,9 +239,16 @@ def _is_source(path: str) -> bool:
     return is_code and not path.startswith(PACKAGES)
 
 
+def _find_launcher(step: JobStep) -> str:
+    return COMMAND_TYPES[step.kind].launcher if step.kind in COMMAND_TYPES else ""
+
+
 def _step_value(step: JobStep) -> Step:
+    if _find_launcher(step):
+        path = step.path + LAUNCHER_SUFFIX
+        return Step(kind="shell", path=path, module="", arguments=step.arguments, import_folders=())
     return Step(
-        kind=step.kind,
+        kind=cast(StepKind, step.kind),
         path="" if step.kind == "make" else step.path,
         module=step.script.module if step.script and step.kind == "module" else "",
         arguments=step.arguments,

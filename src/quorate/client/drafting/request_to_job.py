@@ -41,7 +41,7 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
 from quorate.files.script_source import command_source, python_source
 from quorate.files.user_notes import ImportantNote, ProgressNote
-from quorate.model.run_settings import STEPS_MAX, StepKind
+from quorate.model.run_settings import STEPS_MAX
 from quorate.model.workspace import RunFile, Workspace, path_fault
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import Named, gathered, listed, placed, read_files
@@ -428,7 +428,7 @@ def _later_step(request: RunRequest, command: str) -> JobStep:
     return step._replace(arguments=(*step.arguments, *arguments))
 
 
-def _command_step(request: RunRequest, kind: StepKind, program: Named, arguments: Sequence[str]) -> JobStep:
+def _command_step(request: RunRequest, kind: str, program: Named, arguments: Sequence[str]) -> JobStep:
     if request.is_uploaded:
         raise BadScript("a form accepts only Python scripts and notebooks", field="program", fix="use quorate run")
     if not has_lanes(request) and (fault := native_only_fault(request, kind)):
@@ -452,7 +452,7 @@ def _python_step(request: RunRequest, script: Script) -> JobStep:
     if has_lanes(request):
         read.report(read.sources.problems_of(is_native=True), lambda line: None)  # no lane can run these
     start, parts = start_of(script, read.sources.own)
-    kind: StepKind = "python"
+    kind = "python"
     if script.function or script.notebook or script.module:
         kind = "function" if script.function else "notebook" if script.notebook else "module"
     return JobStep(kind, script.path, None, read.sources.files, script=script, start=start, parts=parts, read=read)

@@ -20,7 +20,6 @@ from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.files.user_notes import ProgressNote
 from quorate.model.program import NATIVE
-from quorate.model.run_settings import StepKind
 from quorate.model.units import MIB
 from quorate.model.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.pure_packages import may_be_found
@@ -119,7 +118,7 @@ def lanes_of(
     )
 
 
-def native_only_fault(request: RunRequest, kind: StepKind) -> BadScript | None:
+def native_only_fault(request: RunRequest, kind: str) -> BadScript | None:
     """Return the reason why WebAssembly cannot run a job whose first step is of this kind, if there is one."""
     title = COMMAND_TYPES[kind].title if kind in COMMAND_TYPES else ""
     for field, is_given, what in (

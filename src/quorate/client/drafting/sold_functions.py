@@ -10,17 +10,16 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.client.drafting.defaults import fill_model_limits, least_demanding
+from quorate.client.drafting.defaults import AskedLimits, least_demanding
 from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction
 from quorate.model.demands import OTHER_BUILD
 from quorate.model.offer import build_engine
 from quorate.model.program import REPEATABLE, Program
 from quorate.model.units import MIB
 from quorate.model.views import OfferLine, Quote
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, choose_proof, method_of
 
-USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, **fill_model_limits(AskedLimits()).named)
+USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, **AskedLimits().of_model().named)
 """The time is short, as for a model: it bounds what a provider can charge."""
 OUTPUT_PER_INPUT = 4
 

@@ -12,7 +12,7 @@ import msgspec
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
-from quorate.client.drafting.defaults import enough_operators
+from quorate.client.drafting.defaults import AskedLimits, enough_operators
 from quorate.client.drafting.lane_choice import open_lanes, packed_draft
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local.local_run import in_lane_here
@@ -29,7 +29,6 @@ from quorate.model.run_settings import SETTINGS_FILE
 from quorate.model.units import KIB, Digest
 from quorate.model.views import Quote
 from quorate.model.workspace import RunInput, Workspace
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.scripts.languages.python.file_needs import searched_calls
 
 CALL_HEADER_BYTES = 64

@@ -10,6 +10,7 @@ from typing import Annotated, TypedDict
 import msgspec
 
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest
 from quorate.client.keys.keyring import keyring_of
 from quorate.environments.version_options import version_options
@@ -19,7 +20,6 @@ from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
 from quorate.node.config import home_folder
 from quorate.privacy.tiers import tier_called
-from quorate.scripts.asked_limits import AskedLimits
 
 _Positive = Annotated[int, msgspec.Meta(gt=0)]
 PathName = str | os.PathLike[str]

@@ -102,11 +102,6 @@ def _command(kind: str, script: str) -> "list[str]":
         return ["make"]
     if kind == "r":
         return ["Rscript", script]
-    if kind == "julia":
-        # Without these, Julia would look for packages and for startup code in the user's home directory.
-        os.environ.setdefault("JULIA_LOAD_PATH", "@stdlib")
-        os.environ.setdefault("JULIA_DEPOT_PATH", f"{TEMPORARY}/julia:")
-        return ["julia", "--startup-file=no", "--", script]
     if kind == "r_markdown":
         os.environ["_JOB_DOCUMENT"] = script  # `Rscript -e` does not keep all characters of its expression
         return ["Rscript", "-e", RENDER]

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.model.run_settings import StepKind
 from quorate.scripts.languages.text_search import NamedFiles, find_quoted_files
 
 if TYPE_CHECKING:
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 class StepType:
     """One kind of step, and the files that run as such a step."""
 
-    kind: StepKind
+    kind: str
     title: str
     """What messages call it, such as "an R script"."""
     suffixes: tuple[str, ...] = ()
@@ -32,11 +31,14 @@ class StepType:
     """For a kind of notebook: whether a notebook with this content is one."""
     must_be_named: bool = False
     """Whether a file has this kind only if the user names it as a step, because data files have the same suffix."""
+    launcher: str = ""
+    """For a kind that the starter does not know: the shell command that runs a script, without the script's name. The
+    job then has a shell step with this command, which every edition and every reader of a bundle understands."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Language:
-    """What Quorate knows about one language before a run. `guest/starter/commands.py` starts its steps."""
+    """What Quorate knows about one language before a run."""
 
     name: str
     step_types: tuple[StepType, ...]
@@ -50,9 +52,7 @@ class Language:
     """A pattern for its packages on conda-forge. An environment file that lists one of them applies to its steps."""
     word_in_shell: str = ""
     """A shell script or a Makefile with this word counts as code in this language too."""
-    first_edition: int = 2
-    """The first native edition whose starter can run its steps."""
 
     @property
-    def kinds(self) -> tuple[StepKind, ...]:
+    def kinds(self) -> tuple[str, ...]:
         return tuple(step_type.kind for step_type in self.step_types)

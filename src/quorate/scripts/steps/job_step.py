@@ -12,7 +12,6 @@ from typing import NamedTuple
 from quorate.errors import InvalidField, UnreadableFile
 from quorate.files.script_source import command_source
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.run_settings import StepKind
 from quorate.model.text_encodings import as_utf8
 from quorate.model.workspace import path_fault
 from quorate.scripts.job_files import Named, placed
@@ -34,7 +33,7 @@ class JobStep(NamedTuple):
     a question. The other fields are for Python; `read` is None if the step cannot run natively.
     """
 
-    kind: StepKind
+    kind: str
     path: str
     source: Path | None
     files: Mapping[str, bytes]
@@ -50,7 +49,7 @@ class JobStep(NamedTuple):
         return (self.script.function or self.script.module or self.path) if self.script else self.path
 
 
-def kind_of_file(path: Path, *, is_named: bool = False) -> StepKind | None:
+def kind_of_file(path: Path, *, is_named: bool = False) -> str | None:
     """Return the kind of a script that is not written in Python. `is_named` says that the user has made it a step."""
     types = [one for one in COMMAND_TYPES.values() if is_named or not one.must_be_named]
     for one in types:
@@ -63,7 +62,7 @@ def kind_of_file(path: Path, *, is_named: bool = False) -> StepKind | None:
     return next((one.kind for one in types if one.shebang and re.match(one.shebang, start)), None)
 
 
-def command_kind(program: Named, arguments: Sequence[str] = ()) -> StepKind | None:
+def command_kind(program: Named, arguments: Sequence[str] = ()) -> str | None:
     """Return the kind of a step that is not written in Python. Without a Makefile, `make` is the name of a function."""
     if os.fspath(program) == MAKE and not os.path.isfile(MAKE):
         return "make" if makefile_of(arguments) else None
@@ -75,7 +74,7 @@ def command_kind(program: Named, arguments: Sequence[str] = ()) -> StepKind | No
     return next((one.kind for one in COMMAND_TYPES.values() if one.has_kernel and one.has_kernel(content)), None)
 
 
-def is_command_notebook(kind: StepKind) -> bool:
+def is_command_notebook(kind: str) -> bool:
     """Return whether a step of this kind is a notebook in another language than Python."""
     return kind in COMMAND_TYPES and COMMAND_TYPES[kind].has_kernel is not None
 
@@ -101,7 +100,7 @@ def makefile_of(arguments: Sequence[str]) -> Path | None:
     return next(filter(os.path.isfile, (folder / name for name in names or MAKEFILES)), None)
 
 
-def command_step(kind: StepKind, program: Named, arguments: Sequence[str]) -> JobStep:
+def command_step(kind: str, program: Named, arguments: Sequence[str]) -> JobStep:
     """Read a program that is not written in Python, and return it as a step.
 
     `arguments` only serve to find a Makefile; the caller adds them to the step. Raises a UserError.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from quorate.model.run_settings import StepKind
 from quorate.scripts.languages.shell.language import MAKEFILES
 from quorate.scripts.languages.table import LANGUAGE_OF_KIND
 from quorate.scripts.languages.text_search import NamedFiles, text_of
@@ -19,7 +18,7 @@ def is_code(path: Path) -> bool:
     return path.suffix.lower() in PYTHON_SUFFIXES or kind_of_file(path) is not None
 
 
-def files_named_in(source: Path, content: bytes, kind: StepKind | None = None) -> NamedFiles:
+def files_named_in(source: Path, content: bytes, kind: str | None = None) -> NamedFiles:
     """Return the files that a script seems to read. Without `kind`, the name of the source says what it is."""
     kind = kind or kind_of_file(source)
     return LANGUAGE_OF_KIND[kind or "python"].find_files(source, text_of(content), kind)

@@ -123,7 +123,7 @@ def test_downloads_are_refused_at_both_ends(owner, monkeypatch):
     write({"study.py": f"import contextlib, urllib.request\nwith contextlib.suppress(OSError): {fetch}\nprint(1)\n"})
     refuse(owner(*NEW), "may not download")
     assert not Path("request.zip").exists()
-    monkeypatch.setattr(making, "refuse_downloads", None)
+    monkeypatch.setattr(making, "refuse_downloads", lambda result: None)
     succeed(owner(*NEW, "--skip-missing"))
     refuse(owner(*RUN), "may not download")
     assert list_held() == []

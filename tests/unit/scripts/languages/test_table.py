@@ -6,19 +6,14 @@ from typing import get_args
 import pytest
 
 from quorate.bundle.startup_code import load_rules
-from quorate.execute.native.editions import EDITIONS
 from quorate.model.run_settings import StepKind
 from quorate.scripts.languages.table import LANGUAGES
 
-STEP_TYPES = [one for language in LANGUAGES for one in language.step_types]
+STEP_TYPES = [one for language in LANGUAGES for one in language.step_types if not one.launcher]
 
 
 def test_each_kind_of_step_has_one_language():
     assert sorted(one.kind for one in STEP_TYPES) == sorted(get_args(StepKind))
-
-
-def test_each_language_has_an_edition_with_a_starter():
-    assert {one.first_edition for one in LANGUAGES} <= {one.number for one in EDITIONS if one.has_starter}
 
 
 @pytest.mark.parametrize(

@@ -344,12 +344,16 @@ def test_a_public_job_is_not_drafted_with_a_private_package(monkeypatch):
         draft_of("a.sh", public=True)
 
 
-def test_a_julia_step_is_offered_only_to_editions_that_can_start_it(asked):
-    write({"model.jl": 'read("a.csv")', "fit.R": ""})
-    packings = {name: draft_of(name).lanes.packing for name in ("model.jl", "fit.R")}
-    assert [language.name for needs in asked for language in needs.code] == ["Julia", "R"]
-    assert len(packings["fit.R"].older) == len(packings["model.jl"].older) + 1
-    assert sent_with("model.jl") == "a.csv"
+def test_a_julia_step_is_a_shell_step_that_starts_julia(asked):
+    write({"my model.jl": 'read("a.csv")'})
+    workspace = workspace_of("my model.jl")
+    files = {file.path: file.content for file in workspace.files}
+    (step,) = settings_of(workspace).steps
+    assert (step.kind, "a.csv" in files, [language.name for language in asked[0].code]) == ("shell", True, ["Julia"])
+    assert files[step.path].endswith(b"julia --startup-file=no -- 'my model.jl' \"$@\"\n")
+    write({step.path: "mine"})
+    with pytest.raises(InvalidField, match="rename yours"):
+        workspace_of("my model.jl", files=[step.path])
 
 
 def test_a_file_of_json_lines_does_not_bring_julia(asked):

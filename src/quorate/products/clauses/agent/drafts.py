@@ -10,6 +10,7 @@ from pathlib import Path
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.contract_calls import function_named
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.wasm_programs import is_command
 from quorate.errors import BadText, NotProvable, WrongArguments
@@ -21,7 +22,6 @@ from quorate.products.clauses.rules.conditions import Outputs, arguments_of
 from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.step_files import STDIN, step_workspace
 from quorate.products.clauses.rules.wheel_list import read_wheel_list
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.scripts.languages.python.script import Script, packed_script
 from quorate.texts.cel import Fault
 

@@ -11,7 +11,7 @@ from quorate import errors
 from quorate.cli.terminal import confirmation, foreground, render
 from quorate.client.client import Client, aconnect
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import SMALL_QUORUM
+from quorate.client.drafting.defaults import SMALL_QUORUM, AskedLimits
 from quorate.client.formatting.run_endings import program_error
 from quorate.execute.functions.catalogue import CatalogueModel, models_of
 from quorate.execute.functions.model_build import catalogue_build
@@ -24,7 +24,6 @@ from quorate.products.clauses.cli.template_fields import (
     proposed_values,
 )
 from quorate.products.clauses.cli.templates import TEMPLATES, template_named
-from quorate.scripts.asked_limits import AskedLimits
 
 CHARACTERS_MAX = 500
 RUN_MS = 600_000

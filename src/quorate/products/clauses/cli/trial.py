@@ -12,6 +12,7 @@ import msgspec
 from quorate import errors
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.formatting.units import printable
 from quorate.client.local.local_run import run_here
 from quorate.market.amount_formatting import in_credits
@@ -21,7 +22,6 @@ from quorate.products.clauses.rules import conditions
 from quorate.products.clauses.rules.clause import Clause, Input, Step
 from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.payment_keys import KEY_BYTES, payment_key
-from quorate.scripts.asked_limits import AskedLimits
 from quorate.texts.cel import Fault
 
 TrialEnd = Literal["done", "pays", "not met", "failed", "not run"]

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import Fitted
+from quorate.client.drafting.defaults import AskedLimits, Fitted
 from quorate.client.formatting.run_endings import more_time, program_error
 from quorate.client.results.result import Result
 from quorate.market.amount_formatting import in_credits
@@ -31,7 +31,6 @@ from quorate.products.models.client.answers import Answer, Bought
 from quorate.products.models.client.spool import SpooledParts
 from quorate.products.models.client.tasks.plan import Piece, Plan
 from quorate.products.models.client.terms import Terms, cpu_ms_of, draft_of, run_ms_of
-from quorate.scripts.asked_limits import AskedLimits
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

@@ -7,12 +7,11 @@ from dataclasses import dataclass, field, replace
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import choose_budget
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.errors import ContradictoryOptions
 from quorate.model.demands import OTHER_BUILD
 from quorate.model.units import DAY_MS
 from quorate.products.models.client.tasks.plan import Piece, Plan
-from quorate.scripts.asked_limits import AskedLimits
 
 START_MS = 60_000
 SLOWDOWN = 12
@@ -74,4 +73,4 @@ def draft_of(plan: Plan, piece: Piece, terms: Terms, budget_micro: int | None = 
         )
     if draft.hold == "named":
         return draft
-    return replace(draft, budget_micro=choose_budget(AskedLimits(fuel=draft.limits.fuel), draft.limits.fuel))
+    return replace(draft, budget_micro=AskedLimits(fuel=draft.limits.fuel).budget_micro(draft.limits.fuel))

@@ -14,6 +14,11 @@ if TYPE_CHECKING:
     from quorate.environments.version_options import VersionOptions
 
 PACKAGE = "julia"
+_LAUNCHER = (
+    "JULIA_LOAD_PATH=${JULIA_LOAD_PATH:-@stdlib} JULIA_DEPOT_PATH=${JULIA_DEPOT_PATH:-/tmp/.julia:} "
+    "exec julia --startup-file=no --"
+)
+"""Without these settings, Julia would look for packages and for startup code in the user's home directory."""
 _PROJECT_FILES = ("Project.toml", "JuliaProject.toml", "Manifest.toml", "JuliaManifest.toml")
 
 
@@ -34,8 +39,9 @@ JULIA = Language(
     name="Julia",
     interpreter="julia",
     # Files of JSON lines are also called .jl, and a script that reads one does not need Julia.
-    step_types=(StepType(kind="julia", title="a Julia script", suffixes=(".jl",), must_be_named=True),),
+    step_types=(
+        StepType(kind="julia", title="a Julia script", suffixes=(".jl",), must_be_named=True, launcher=_LAUNCHER),
+    ),
     find_needs=_find_needs,
     conda_packages=PACKAGE,
-    first_edition=3,
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 
-class AskedLimits(msgspec.Struct, frozen=True, kw_only=True):
+class NamedLimits(msgspec.Struct, frozen=True, kw_only=True):
     """The limits that a user named, for each run. None leaves one open."""
 
     memory_bytes: int | None = None
