@@ -21,6 +21,7 @@ import blake3
 
 from quorate.errors import WorldError
 from quorate.execute.wasm.machine_code import MAC_BYTES
+from quorate.files.user_cache import cache_folder
 from quorate.model.units import MIB
 
 KEY_BYTES = 32
@@ -28,6 +29,11 @@ ARTEFACT_BYTES_MAX = 512 * MIB
 STORE_BYTES_MAX = 4096 * MIB
 FILES_MAX = 4_096
 _DOMAIN = b"quorate artefact v1"
+
+
+def locate_user_store(name: str) -> Path:
+    """Return the directory in which a command keeps machine code of this kind, and the key that authenticates it."""
+    return cache_folder() / name
 
 
 def seal_file(key: bytes, kind: str, digest: bytes, file: IO[bytes]) -> None:

@@ -18,8 +18,7 @@ import wasmtime
 
 from quorate.errors import ForbiddenImport, MalformedModule, UnsupportedMachine, WorldError
 from quorate.execute.wasm import settings
-from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore
-from quorate.files.user_cache import cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, locate_user_store
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark.limits import ProverLimits, run_with_watchdog
 from quorate.verify.stark.wire import WireRefusal, decode_printable
@@ -200,7 +199,7 @@ def user_store() -> ArtefactStore | None:
 
     Return None if the cache cannot be used or trusted. Each process then compiles for itself.
     """
-    folder = cache_folder() / "proofs"
+    folder = locate_user_store("proofs")
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         key = _load_cache_key(folder / "artefact.key")

@@ -18,8 +18,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.resident_memory import ResidentMemory
 from quorate.execute.runtimes.store import KEY_FILE, RuntimeStore
-from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore
-from quorate.files.user_cache import cache_folder
+from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, locate_user_store
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
 from quorate.model.service_release import Release
 from quorate.model.web import OWN_PATHS, WebHeader, WebReply, WebRequest, sentence
@@ -308,7 +307,7 @@ def app_runners(
 
 def local_runner() -> AppRunner:
     """For a command without a node. Machine code is kept in the user's cache, if that can be written."""
-    folder = cache_folder() / "apps"
+    folder = locate_user_store("apps")
     artefacts = None
     with contextlib.suppress(OSError, WorldError):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
