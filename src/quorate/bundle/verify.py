@@ -67,7 +67,24 @@ class LargeFileCheck(msgspec.Struct, frozen=True):
 class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
     """The report on a bundle. Show `line` first. For an invalid bundle, only `outcome` and `line` are set.
 
-    `outcome` is "valid", "valid_simulated", "unauthenticated" or "invalid". The report is true only for the first.
+    Attributes:
+        outcome: "valid", "valid_simulated", "unauthenticated" or "invalid". The report is true only for the first.
+        line: The outcome and its reason, in one line.
+        bundle: The id of the bundle.
+        steps: The command line of each step.
+        variables: The environment variables of the run, as NAME=value.
+        runtime: The name of the runtime, with its edition.
+        folder: The working directory of the run.
+        clock_ms: The time at which the clock of the run starts, in milliseconds since 1970.
+        code: The input files that count as code.
+        data: The other input files, including the withheld ones.
+        stdin_bytes: The size of the standard input.
+        packages: The locked packages, with their sources.
+        stdout_bytes: The size of the standard output.
+        outputs: The files that the run wrote.
+        large_files: The files beside the zip, and whether each was checked.
+        signers: Who has signed, and whether they got this result.
+        receipts: The reports on the receipts of providers.
     """
 
     outcome: Finding
