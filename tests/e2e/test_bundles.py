@@ -366,9 +366,10 @@ def test_voted_jobs_become_bundles_and_providers_confirm_one(author, reader, cap
 
 def test_python_makes_verifies_and_reruns_a_bundle_without_printing(author, capfd, monkeypatch, tmp_path):
     monkeypatch.setenv("QUORATE_HOME", str(tmp_path / "author"))
-    options = {"arguments": ["7"], "env": {"UNIT": "kg"}, "stdin": b"text", "withhold": ["data/a.csv"]}
+    options = {"arguments": iter(["7"]), "env": {"UNIT": "kg"}, "stdin": b"text", "withhold": Path("data").glob("a*")}
     made = quorate.make_bundle("study.py", "study.zip", dirs=["data"], out="results", **options)
     assert (made.stdout, Path("results/draw.gz").exists()) == (b"total 3.5 ['7'] kg text\n", True)
+    assert "in/data/a.csv" not in zipfile.ZipFile("study.zip").namelist()
     assert quorate.verify_bundle("study.zip", signers=[made.signer])
     unsigned = quorate.verify_bundle("study.zip")
     assert (bool(unsigned), unsigned.outcome, unsigned.bundle) == (False, "unauthenticated", made.report.bundle)
@@ -387,6 +388,15 @@ def test_python_writes_no_bundle_of_a_failed_run_or_from_wrong_arguments(author,
         quorate.make_bundle("fails.py", "study.zip")
     with pytest.raises(quorate.UserError, match="not a list"):
         quorate.make_bundle("study.py", "study.zip", withhold="data")
+    with pytest.raises(quorate.UserError, match="True or False"):
+        quorate.rerun_bundle("study.zip", sign="no")
     with pytest.raises(quorate.UserError, match="only scripts"):
         quorate.make_bundle("data/a.csv", "study.zip")
     assert not Path("study.zip").exists()
+
+
+def test_a_checkout_supplies_the_authors_own_file_with_the_name_of_a_launcher(author):
+    write({"own.launcher.sh": "echo 1", "show.py": "print(open('own.launcher.sh').read())"})
+    succeed(author("run", "show.py", "--bundle", "study.zip"))
+    write({"own.launcher.sh": "echo 2"})
+    assert author("rerun", "study.zip", "--from", ".").code == DIFFERS

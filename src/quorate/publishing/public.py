@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias, get_args
+from types import UnionType
+from typing import TYPE_CHECKING, TypeAlias, cast, get_args
 
 from quorate.errors import InvalidField
 
@@ -44,7 +45,7 @@ def make_bundle(
     """Run a script twice on this machine, and write a signed bundle if both runs give the same bytes.
 
     This is `quorate run SCRIPT --bundle BUNDLE` without its output. Paths start at the current directory. The bundle
-    shows its readers every file that the script reads, unless you withhold it.
+    shows its readers every file that the script reads, unless you withhold it. Errors name the command's options.
 
     Args:
         script: A script in Python, R, Julia or shell, a notebook, or "make".
@@ -62,7 +63,8 @@ def make_bundle(
         packages_from: The only file that decides on the packages, such as an environment.yml.
         skip_missing: Accept a run that has looked in vain for files or packages.
         cores: The number of cores that the script uses.
-        out: Save the result files in this directory. By default they are only in the bundle.
+        out: Save the result files in this directory. They replace files of the same name. By default they are
+            only in the bundle.
         progress: Is called with a label and a line for each note, as it arises.
 
     Raises:
@@ -81,6 +83,14 @@ def make_bundle(
     from quorate.publishing.making import BundleMaker, LocalRunner, require_script
     from quorate.scripts.request import RunRequest
 
+    _require_type(str | os.PathLike, "a path", script=script, bundle=bundle)
+    _require_type(bool, "True or False", nearest_versions=nearest_versions, skip_missing=skip_missing)
+    _require_type(int | None, "an integer", seed=seed, cores=cores)
+    _require_type(bytes, "bytes", stdin=stdin)
+    _require_type(str, "a string", as_of=as_of)
+    for value in (env or {}).values():
+        _require_type(str, "a string for each variable", env=value)
+    arguments = _list_names("arguments", arguments)
     require_script(os.fspath(script), arguments)
     notes = _Notes(progress)
     folder = _as_path(out)
@@ -88,7 +98,7 @@ def make_bundle(
         raise InvalidField(f"{folder} is not a directory", field="out", fix="pass a directory")
     request = RunRequest(
         program=os.fspath(script),
-        arguments=_list_names("arguments", arguments),
+        arguments=arguments,
         then=_list_names("then", then),
         files=_list_names("files", files),
         folders=_list_names("dirs", dirs),
@@ -135,6 +145,8 @@ def verify_bundle(bundle: PathName, *, signers: Sequence[str] = (), network_id: 
     from quorate.bundle import verify
     from quorate.model.units import digest_named
 
+    _require_type(str | os.PathLike, "a path", bundle=bundle)
+    _require_type(str, "a string", network_id=network_id)
     network = digest_named(network_id.strip().lower(), "network_id") if network_id else None
     trust = verify.ReaderTrust(_list_names("signers", signers), network, needs_network=network is not None)
     return verify.verify_bundle(Path(bundle), trust)
@@ -157,7 +169,8 @@ def rerun_bundle(
 ) -> RerunResult:
     """Run a bundle again in a sandbox on this machine, and compare the results byte for byte.
 
-    This is `quorate rerun BUNDLE` without its output. A different result is returned, not raised.
+    This is `quorate rerun BUNDLE` without its output. A different result is returned, not raised. Errors name the
+    command's options: `--from` is `checkout`, `--file` is `files`, and `--input` is `stdin`.
 
     Args:
         bundle: The zip file, or its unpacked directory.
@@ -185,14 +198,18 @@ def rerun_bundle(
     from quorate.publishing.rerun_inputs import ReaderInputs
     from quorate.publishing.rerunning import RerunChoices, Risk, rerun
 
-    if unknown := [name for name in _list_names("allow", allow) if name not in get_args(Risk)]:
+    _require_type(str | os.PathLike, "a path", bundle=bundle)
+    _require_type(bool, "True or False", sign=sign)
+    _require_type(int | None, "an integer", seed=seed)
+    risks = _list_names("allow", allow)
+    if unknown := [name for name in risks if name not in get_args(Risk)]:
         limit = ", ".join(get_args(Risk))
         raise InvalidField(f"no risk is called {unknown[0][:40]!r}", field="allow", limit=limit, fix="pass one of them")
     notes = _Notes(progress)
     choices = RerunChoices(
         sign=sign,
         out=_as_path(out),
-        allow=tuple(allow),
+        allow=cast("tuple[Risk, ...]", risks),
         packages=_as_path(packages),
         save_packages=_as_path(save_packages),
     )
@@ -224,8 +241,17 @@ def _as_path(name: PathName | None) -> Path | None:
     return None if name is None else Path(name)
 
 
-def _list_names(field: str, names: Sequence[PathName]) -> tuple[str, ...]:
+def _list_names(field: str, names: Iterable[PathName]) -> tuple[str, ...]:
     """Return the names as strings. A single string is refused, because each of its letters would count as a name."""
-    if isinstance(names, str | os.PathLike) or not all(isinstance(name, str | os.PathLike) for name in names):
+    # An iterator can be read only once. If a check used it up, a withheld file would be published.
+    given = None if isinstance(names, str) or not isinstance(names, Iterable) else tuple(names)
+    if given is None or not all(isinstance(name, str | os.PathLike) for name in given):
         raise InvalidField("the value is not a list of strings or paths", field=field, fix=f'write {field}=["..."]')
-    return tuple(os.fspath(name) for name in names)
+    return tuple(os.fspath(name) for name in given)
+
+
+def _require_type(kind: type | UnionType, what: str, **values: object) -> None:
+    """Raise InvalidField for a parameter of another type. Without this, `sign="no"` would count as true."""
+    for field, value in values.items():
+        if not isinstance(value, kind):
+            raise InvalidField(f"the value has the type {type(value).__name__}", field=field, fix=f"pass {what}")

@@ -23,7 +23,8 @@ from quorate.publishing.checkouts import (
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.withholding import read_salts, require_withheld_file
 from quorate.scripts.job_files import listed, placed
-from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
+from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_launcher
+from quorate.scripts.languages.table import COMMAND_TYPES
 
 
 class ReaderInputs(NamedTuple):
@@ -61,7 +62,7 @@ def gather_inputs(run: RecipeRun, options: ReaderInputs, large_folder: Path) -> 
     kept: list[str] = []
     if checkout:
         wanted = [file for file in recipe.inputs if file.path not in files and file.path not in large]
-        wanted = [file for file in wanted if not file.path.endswith(LAUNCHER_SUFFIX)]  # no checkout has one
+        wanted = [file for file in wanted if not _is_launcher(file.path, run)]
         taken = read_checkout(checkout, run, [file.path for file in wanted if not file.beside])
         large |= {
             file.path: found for file in wanted if file.beside and (found := find_large_input(checkout, file.path))
@@ -93,6 +94,13 @@ def gather_inputs(run: RecipeRun, options: ReaderInputs, large_folder: Path) -> 
     return GivenInputs(
         run if options.seed is None else run.with_seed(options.seed), changed, kept, checkout, kept_large
     )
+
+
+def _is_launcher(path: str, run: RecipeRun) -> bool:
+    """Return whether Quorate has written this input to start a step, so that no checkout has it."""
+    script = path.removesuffix(LAUNCHER_SUFFIX)
+    commands = (one.launcher for one in COMMAND_TYPES.values() if one.launcher and script != path)
+    return any(write_launcher(command, script).content == run.files.get(path) for command in commands)
 
 
 def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str, bytes], dict[str, StampedFile]]:

@@ -20,9 +20,9 @@ from quorate.bundle.format import (
 )
 from quorate.bundle.startup_code import require_no_startup_code, require_no_startup_code_in_wheel
 from quorate.bundle.wasm_starter import split_starter
-from quorate.client.drafting.python.starter import Start, starter_file
 from quorate.errors import BadBundle
 from quorate.guest.starter.ipython_notebook import MODULES_OF_IPYTHON
+from quorate.scripts.languages.python.starter import Start, starter_file
 
 pytestmark = pytest.mark.slow
 
