@@ -38,7 +38,6 @@ from quorate.execute.native.editions import entry_has_starter, find_edition, req
 from quorate.execute.native.program import lock_of, native_program
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.starter_packing import STARTER
-from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
@@ -222,6 +221,8 @@ def _attach_wheels(draft: Draft, run: RecipeRun) -> Draft:
 
     A node on this machine lends the others.
     """
+    from quorate.execute.wasm.compile_limits import DEFAULT as GUARD  # a rerun on this machine needs no WebAssembly
+
     sent: list[bytes] = []
     for wheel in sorted(run.wheels.values(), key=len)[:DEPENDENCIES_MAX]:
         if sum(map(len, sent)) + len(wheel) <= GUARD.module_bytes:
