@@ -111,6 +111,7 @@ async def test_native_is_a_problem_only_while_it_is_turned_on_and_fails(
     config: NodeConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = Mock(folder=tmp_path, root=tmp_path)
+    monkeypatch.setattr(engine, "diagnose_uninstalled_backend", lambda folder: "")  # this machine may have none
     monkeypatch.setattr(engine.host_requirements, "lack", lambda: "bubblewrap does not start; fix: allow it")
     native = engine.OfferedScripts(store, 1, 1000, is_local=False)
     checks = MachineChecks(config, native=native)
