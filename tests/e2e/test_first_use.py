@@ -136,7 +136,7 @@ def test_a_package_is_unpacked_while_another_downloads_and_one_line_says_so(inde
     assert index.downloads.count("b-1-py3-none-any.whl") == 1
 
 
-def test_lost_files_of_the_cache_are_restored_and_overwritten_ones_are_named(index):
+def test_lost_and_overwritten_files_of_the_cache_are_restored(index):
     write_bundle(index)
     store = Path("cache/native")
     run("cp", "-a", STORE.root, store)
@@ -150,9 +150,20 @@ def test_lost_files_of_the_cache_are_restored_and_overwritten_ones_are_named(ind
     for module in ("b", "colorsys"):  # of a wheel, and of the root
         for path in store.glob(f"env-*/usr/lib/python3.13/**/{module}.*py*"):
             path.write_bytes(b"")
-    assert "cache were changed" in run(*RERUN).stderr
-    run("find", store, "-type", "f", "-exec", "touch", "{}", "+")
-    other = run(*RERUN)
-    assert ("differs" in other.stdout, "cache were" in other.stderr) == (True, False), other
-    run(sys.executable, "-m", "quorate", "runtime", "remove", "native")
-    require_same()
+    assert "were overwritten" in require_same()
+    assert "were overwritten" not in require_same()
+    run("find", store, "-type", "f", "-exec", "touch", "{}", "+")  # as in a copy
+    assert "were overwritten" not in require_same()
+
+
+def test_an_author_publishes_nothing_from_an_overwritten_file(index):
+    run("cp", "-a", STORE.root, "cache/native")
+    (licence,) = Path("cache/native").glob("root-*/usr/lib/python3.13/LICENSE.txt")
+    size = licence.stat().st_size
+    licence.write_text("damaged")
+    os.mkdir("work")
+    os.chdir("work")
+    Path("a.py").write_text("import os\nprint(os.path.getsize(os.path.dirname(os.__file__) + '/LICENSE.txt'))")
+    done = run(sys.executable, "-m", "quorate", "run", "--bundle", "../a.zip", "a.py")
+    os.chdir("..")
+    assert (done.returncode, done.stdout) == (0, f"{size}\n"), done

@@ -18,13 +18,13 @@ from quorate.bundle.format import NativeRuntime
 from quorate.bundle.job_values import build_lock
 from quorate.execute.native.job_packages import name_tree
 from quorate.execute.native.rootfs import required_packages
-from quorate.execute.native.store import NativeStore
+from quorate.execute.native.store import OVERWRITTEN_NOTE, NativeStore
 from quorate.execute.packages.cache import DRAFT, side_by_side
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage
 from quorate.execute.sandbox.backend import MACHINE, choose_own_backend
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.files.file_formatting import file_size
-from quorate.files.user_notes import ImportantNote, StatusNote
+from quorate.files.user_notes import StatusNote
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.source_lock import SourceLock
 from quorate.publishing.packages import prepare_packages, prepare_runtime
@@ -52,9 +52,16 @@ class _ArrivingFiles(PackageFiles):
 
 async def prepare_here(run: RecipeRun, archive: Path | None, progress: Progress) -> None:
     """Get the runtime and the packages of the run, and unpack them. Raises a UserError or a WorldError."""
+    lock = _find_local_lock(run)
+    await _prepare(run, lock, archive, progress)
+    if lock and NativeStore().delete_overwritten_files(lock):
+        progress("note", OVERWRITTEN_NOTE)
+        await _prepare(run, lock, archive, progress)
+
+
+async def _prepare(run: RecipeRun, lock: EnvironmentLock | None, archive: Path | None, progress: Progress) -> None:
     note = partial(progress, "note")
     store = NativeStore()
-    lock = _find_local_lock(run)
     if lock is None or store.has_environment(lock):
         await prepare_runtime(run.recipe, archive, note)
         await prepare_packages(run, archive, note)
@@ -81,14 +88,6 @@ async def prepare_here(run: RecipeRun, archive: Path | None, progress: Progress)
     finally:
         showing.cancel()
         progress("setup", StatusNote())
-
-
-def report_changed_files(run: RecipeRun, progress: Progress) -> None:
-    """Say if the cache may explain a difference. Nothing is deleted, because a reader may be unable to download it."""
-    lock = _find_local_lock(run)
-    if changed := NativeStore().find_changed_files(lock) if lock else []:
-        cause = f"files in Quorate's cache were changed or copied, such as {Path(changed[0]).name!r}"
-        progress("note", ImportantNote(f"{cause}; to rule that out, rerun after quorate runtime remove native"))
 
 
 def _find_local_lock(run: RecipeRun) -> EnvironmentLock | None:

@@ -239,8 +239,6 @@ def _run_and_compare(
     differences = tuple(find_differences(published.result, again.result, withheld=given.withheld_outputs))
     is_same = not differences
     may_doubt = differences and _runs_natively_here(published, options) and not facts.is_other_run
-    if may_doubt:
-        first_use.report_changed_files(given.run, progress)
     doubt = _find_doubt(published) if may_doubt else ""
     if doubt and options.sign:
         progress("note", ImportantNote("nothing is signed, because this rerun is inconclusive"))

@@ -44,7 +44,7 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.package_builds import BuildProgress, list_recipes
 from quorate.execute.native.program import lock_of
 from quorate.execute.native.step_chain import find_array
-from quorate.execute.native.store import NativeStore
+from quorate.execute.native.store import OVERWRITTEN_NOTE, NativeStore
 from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, choose_own_backend
@@ -207,7 +207,14 @@ async def open_native_engine(draft: Draft, slots: int = 1) -> AsyncIterator[Nati
         engine = _build_native_engine(slots)
         stack.push_async_callback(engine.close)
         await engine.start()
-        await _hold_wheels(engine, draft, stack, draft.lanes.note if draft.lanes else lambda line: None)
+        note = draft.lanes.note if draft.lanes else lambda line: None
+        packages = await stack.enter_async_context(AsyncExitStack())
+        await _hold_wheels(engine, draft, packages, note)
+        # These results are stored and published, and a confirmation would read the same damaged files.
+        if engine.store.delete_overwritten_files(lock_of(draft.module)):
+            note(OVERWRITTEN_NOTE)
+            await packages.aclose()
+            await _hold_wheels(engine, draft, packages, note)
         yield engine
 
 

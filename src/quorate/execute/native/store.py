@@ -21,8 +21,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-import stat
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 from quorate.errors import InvalidField, UnsupportedMachine
@@ -33,7 +32,7 @@ from quorate.execute.native.job_packages import JobPackages, name_environment, n
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.native.wheel_trees import PLAIN, TREE
-from quorate.execute.packages.cache import DRAFT, in_thread
+from quorate.execute.packages.cache import DRAFT, CacheRecord, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.packages.integrity import has_lost_files
 from quorate.execute.packages.tree_cache import TreeCache, deleted_meanwhile
@@ -45,6 +44,8 @@ from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.source_lock import SourceLock
 from quorate.model.wheel_lock import Wheel, WheelLock
+
+OVERWRITTEN_NOTE = "files in Quorate's cache were overwritten, so they are being restored"
 
 
 class NativeStore:
@@ -94,17 +95,25 @@ class NativeStore:
     def has_environment(self, lock: EnvironmentLock) -> bool:
         return os.path.isdir(self.folder / self.name_entry(lock))
 
-    def find_changed_files(self, lock: EnvironmentLock) -> list[str]:
-        """Return the files of the lock's environment that lack the time which unpacking gives them.
+    def delete_overwritten_files(self, lock: EnvironmentLock) -> bool:
+        """Delete those files of the lock's environment that lack the time which unpacking gives them, and return
+        whether there were any. The next preparation restores them like other lost files.
 
-        If all do, the store is a copy, and the times say nothing.
+        If all files lack it, the store is a copy, and the times say nothing.
         """
-        tree = self.folder / self.name_entry(lock) / TREE
-        paths = (f"{folder}/{name}" for folder, _, names in os.walk(tree) for name in names)
+        name = self.name_entry(lock)
         with self.cache.typed_faults():
-            times = {path: status.st_mtime for path in paths if stat.S_ISREG((status := os.lstat(path)).st_mode)}
-        changed = sorted(path for path, time_s in times.items() if time_s not in (FILE_TIME_S, PACKAGE_TIME_S))
-        return changed if len(changed) < len(times) else []
+            statuses = [status for _, status in _list_files(self.folder / name / TREE)]
+            inodes = [one.st_ino for one in statuses if one.st_mtime not in (FILE_TIME_S, PACKAGE_TIME_S)]
+            if len(inodes) in (0, len(statuses)):
+                return False
+            overwritten = set(inodes)
+            parts = self.cache.records().get(name, CacheRecord()).needs
+            for entry in (*parts, name):  # the environment is last, so that the next check finishes a killed one
+                for path, status in _list_files(self.folder / entry / TREE):
+                    if status.st_ino in overwritten:
+                        Path(path).unlink(missing_ok=True)
+        return True
 
     @contextlib.asynccontextmanager
     async def environment(
@@ -143,6 +152,18 @@ class NativeStore:
 
 def mount_entry(name: str) -> tuple[JailMount, ...]:
     return (JailMount(f"{name}/{TREE}", "/usr"),)
+
+
+def _list_files(top: Path) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the regular files below a directory, which may be absent or be discarded meanwhile."""
+    waiting = [str(top)]
+    while waiting:
+        with contextlib.suppress(FileNotFoundError):
+            for entry in list(os.scandir(waiting.pop())):
+                if entry.is_file(follow_symlinks=False):
+                    yield entry.path, entry.stat()
+                elif entry.is_dir(follow_symlinks=False):
+                    waiting.append(entry.path)
 
 
 def _require_platform(wheel: Wheel, python: str) -> None:
