@@ -25,17 +25,20 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 CORES = 2
-SCRIPT_SECONDS_MAX = 600
+SCRIPT_SECONDS_MAX = 1200
 CLEAN_UP_SECONDS_MAX = 30
 COLUMNS = ("figure", "Quorate", "peer", "peer's", "ratio", "goal")
 HEADLINES = ("first_rerun", "bundles", "native", "run_prompt", "whole_path", "durable_jobs", "shares")
 """The README shows the first row of each."""
+ANALYSIS_PREFIXES = ("bundles", "clusters", "compilers", "first_", "numba_", "project_", "sandboxes", "verify_")
 PRODUCT_PREFIXES = ("contract_", "models", "proof_", "service_", "shares", "static_sites", "table_")
-"""These benchmarks are written to PRODUCTS.md, those named `scale*` to SCALE.md, and all others to RESULTS.md."""
+PAGES = {"ANALYSES.md": ANALYSIS_PREFIXES, "PRODUCTS.md": PRODUCT_PREFIXES, "SCALE.md": ("scale",), "RESULTS.md": ("",)}
+"""A benchmark is written to the first page that has a prefix of its name."""
 README_TABLE = re.compile(r"(?<=<!-- figures: written by make bench -->\n).*?(?=<!-- end of figures -->)", re.DOTALL)
 INTRODUCTION = """# Results
 
-[How to read them](README.md); [jobs and networks](RESULTS.md); [products](PRODUCTS.md); [scale](SCALE.md)
+[How to read them](README.md); [authors and readers](ANALYSES.md); [jobs and networks](RESULTS.md);
+[products](PRODUCTS.md); [scale](SCALE.md)
 """
 
 
@@ -79,14 +82,12 @@ def split_page(page: str) -> tuple[str, dict[str, str]]:
 
 
 def name_page(benchmark: str) -> str:
-    if benchmark.startswith("scale"):
-        return "SCALE.md"
-    return "PRODUCTS.md" if benchmark.startswith(PRODUCT_PREFIXES) else "RESULTS.md"
+    return next(page for page, prefixes in PAGES.items() if benchmark.startswith(prefixes))
 
 
 def read_pages() -> tuple[str, dict[str, str]]:
     """Return the head that the pages share, and the sections of all of them."""
-    paths = (ROOT / "bench" / name for name in ("RESULTS.md", "PRODUCTS.md", "SCALE.md"))
+    paths = (ROOT / "bench" / name for name in PAGES)
     pages = [split_page(path.read_text()) for path in paths if path.exists()]
     if not pages:
         return describe_run(), {}
