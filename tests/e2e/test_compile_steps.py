@@ -1,6 +1,8 @@
-"""Code that one step has compiled is kept for the next, and never changes a result."""
+"""Code that one step has compiled is kept for the next, and is compiled again when its source changes."""
 
+import os
 import shutil
+import time
 from pathlib import Path
 
 import pytest
@@ -18,7 +20,7 @@ def scale(value):
 PROJECT = {
     "settings.py": "FACTOR = 2",
     "kernel.py": KERNEL,
-    "compile.py": "from kernel import scale\nscale(1)",
+    "compile.py": "import shutil\nshutil.rmtree('compiled', ignore_errors=True)\nfrom kernel import scale\nscale(1)",
     "analysis.py": "from kernel import scale\nprint(scale(21), len(scale.stats.cache_hits))",
 }
 
@@ -26,12 +28,16 @@ PROJECT = {
 @pytest.fixture
 def author(capfd, monkeypatch, tmp_path):
     with open_author(capfd, monkeypatch, tmp_path) as opened:
-        write(PROJECT)
-        assert opened.run("run --save --env NUMBA_CACHE_DIR=compiled compile.py --then analysis.py").out == "42 1\n"
         yield opened
 
 
-def test_a_warm_run_has_the_bytes_of_a_readers_cold_run(author):
+@pytest.fixture
+def compiled(author):
+    write(PROJECT)
+    assert author.run("run --save --env NUMBA_CACHE_DIR=compiled compile.py --then analysis.py").out == "42 1\n"
+
+
+def test_a_warm_run_has_the_bytes_of_a_readers_cold_run(compiled, author):
     write({"analysis.py": PROJECT["analysis.py"] + "\nimport random, time\nprint(random.random(), time.time_ns())"})
     warm = author.run()
     assert (list_skipped(warm), warm.out[:5]) == (["compile.py"], "42 1\n")
@@ -39,14 +45,14 @@ def test_a_warm_run_has_the_bytes_of_a_readers_cold_run(author):
     author.require_same_rerun()
 
 
-def test_an_edit_that_numba_would_not_notice_is_compiled(author):
+def test_an_edit_that_numba_would_not_notice_is_compiled(compiled, author):
     write({"settings.py": "FACTOR = 3"})
     assert author.run().out == "63 1\n"
     write({"kernel.py": KERNEL.replace("+ 0", "+ 1")})
     assert author.run().out == "64 1\n"
 
 
-def test_damaged_or_lost_compiled_files_change_nothing(author):
+def test_damaged_or_lost_compiled_files_change_nothing(compiled, author):
     (code,) = Path("compiled").rglob("*.nbc")
     code.write_bytes(b"damaged")
     write({"analysis.py": PROJECT["analysis.py"].replace("21", "22")})
@@ -56,7 +62,26 @@ def test_damaged_or_lost_compiled_files_change_nothing(author):
     assert author.run().out == "46 1\n"
 
 
-def test_compiled_files_that_came_with_a_copy_of_the_project_are_not_used(author, monkeypatch):
-    monkeypatch.chdir(shutil.copytree(".", "../copy"))
+def test_compiled_files_of_unknown_origin_are_not_used(compiled, author):
+    shutil.rmtree("../cache")
     write({"settings.py": "FACTOR = 3"})
     assert author.run().out == "63 1\n"
+
+
+def write_stale_program(condition):
+    build = "open('model', 'w').write('#!/bin/sh\\necho ' + open('source.txt').read())"
+    write({"model": "#!/bin/sh\necho 9", "source.txt": "50", "use.py": "print(open('model').read().split()[-1])"})
+    write({"build.py": f"from os.path import exists, getmtime\nif {condition}:\n    {build}"})
+
+
+def test_an_old_program_that_its_step_only_tests_for_is_not_published(author):
+    write_stale_program("not exists('model')")
+    author.refuse("build.py --then use.py", "build.py uses model if it exists")
+
+
+def test_files_that_are_newer_than_the_clock_keep_their_order_in_seconds(author):
+    write_stale_program("int(getmtime('source.txt')) > int(getmtime('model'))")
+    write({"environment.yml": "dependencies: [make]", "Makefile": "all:\n\t@python build.py && python use.py"})
+    for name, ahead_s in (("model", 1000), ("source.txt", 2000)):
+        os.utime(name, (time.time() + ahead_s,) * 2)
+    assert author.run("run --save make").out == "50\n"

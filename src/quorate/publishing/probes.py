@@ -68,7 +68,10 @@ def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> I
     unnamed = sorted(set(originals) - run.view.named, key=lambda path: (-tree.times_ns.get(path, 0), path))
     suspects = [path for path in unnamed if not is_code(path, heads[path])]
     # make is told to build every target, so it generates its code again in any case.
-    modules = [] if step.name == "make" else [path for path in unnamed if path in code][:CODE_PROBES_MAX]
+    programs = [] if step.name == "make" else [path for path in unnamed if is_code(path, heads[path])]
+    modules = [path for path in programs if path in code][:CODE_PROBES_MAX]
+    # A step that compiles may only test whether its program exists, and leave it to a later step to run it.
+    modules += [path for path in programs if path in step.result.tested and path not in code][:CODE_PROBES_MAX]
     choices = [
         *_choose_data(step, suspects),
         *(_Choice((path,), "code") for path in modules),

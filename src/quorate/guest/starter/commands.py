@@ -107,7 +107,8 @@ def _move_into_the_past(file_times: "dict[str, int]") -> None:
     moved: dict[int, int] = {}
     limit_ns = _start_ns()
     for time_ns in sorted(set(file_times.values()), reverse=True):
-        limit_ns = min(time_ns, limit_ns - 1)
+        # Many programs compare times as floats or whole seconds, in which a smaller gap would vanish.
+        limit_ns = time_ns if time_ns < limit_ns else limit_ns - 10**9
         moved[time_ns] = limit_ns
     for path, time_ns in file_times.items():
         if moved[time_ns] != time_ns and os.path.exists(working_folder.place(path)):
