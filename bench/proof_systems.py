@@ -35,7 +35,8 @@ GOAL = 1.5
 MIDEN_QUERIES = 38
 """The fewest that give 128 conjectured bits: each gives almost 3, and the proof of work 16."""
 METHOD = (
-    f"Median wall time of {RUNS} proofs, each in a new process with its run, and of {CHECKS} verifications of each. "
+    f"Median wall time of {RUNS} proofs, each in a new process with its run, and of {CHECKS} warm verifications "
+    "of each. "
     "Both sides hash with BLAKE3, prove on both cores and without zero knowledge, and are built with full link-time "
     f"optimisation. Queries and hash give both 128 conjectured bits: Miden makes {MIDEN_QUERIES} queries at a blowup "
     "of 8, instead of its usual 27 for 96 bits. **In Miden's favour:** its challenges have 128 bits and ours 154, "
@@ -48,7 +49,8 @@ METHOD = (
     "has newer releases; its traces of the sieve and the recursion are longer; the sieve fills one of its cells for "
     "each of our bytes."
 )
-ARGUMENTS = {"loop": sized(1000, 20), "sieve": sized(1000, 20), "fib": sized(16, 5)}
+CALLS = (("loop", sized(1000, 20)), ("loop", sized(2000, 40)), ("sieve", sized(1000, 20)), ("fib", sized(16, 5)))
+"""The second is just above a power of 4 in rows, where padding costs us the most."""
 
 # Miden's own operations, as `peers/miden/main.rs` reads them. A number pushes itself, and `pad` pushes 0.
 LESS = "u32sub swap drop"
@@ -113,15 +115,15 @@ def build_miden() -> Path:
     return program
 
 
-def measure_miden(miden: Path, function: str) -> Sample:
-    numbers = map(str, (ARGUMENTS[function], MIDEN_QUERIES, CHECKS))
+def measure_miden(miden: Path, function: str, argument: int) -> Sample:
+    numbers = map(str, (argument, MIDEN_QUERIES, CHECKS))
     return Sample(**json.loads(run(miden, MIDEN_PROGRAMS[function], *numbers)[0]))
 
 
-def measure_quorate(function: str) -> Sample:
+def measure_quorate(function: str, argument: int) -> Sample:
     system = shipped()
     program = assemble(PROGRAMS[function][1])
-    call = Call(function, (ARGUMENTS[function],), 10**9)
+    call = Call(function, (argument,), 10**9)
     steps = system.run(program, call).steps
     began = time.perf_counter()
     proof = system.prove(program, call, ProofTerms(Digest(bytes(32)), os.urandom(32)))
@@ -130,14 +132,14 @@ def measure_quorate(function: str) -> Sample:
     return Sample(proof.statement.results[0], steps, proof.statement.rows, len(proof.proof), prove_s, verify_s)
 
 
-def compare(miden: Path, function: str) -> Iterator[Figure]:
-    pairs = [(measure_quorate(function), measure_miden(miden, function)) for _ in range(RUNS)]
+def compare(miden: Path, function: str, argument: int) -> Iterator[Figure]:
+    pairs = [(measure_quorate(function, argument), measure_miden(miden, function, argument)) for _ in range(RUNS)]
     ours, theirs = pairs[0]
     require_equal(ours.answer, theirs.answer)
     sides = list(zip(*pairs, strict=True))
     proving = [median(sample.prove_s for sample in side) for side in sides]
     verifying = [1000 * median(took for sample in side for took in sample.verify_s) for side in sides]
-    name = PROGRAMS[function][0].format(ARGUMENTS[function])
+    name = PROGRAMS[function][0].format(argument)
     lengths = [f"{sample.steps:,} of {sample.rows:,} rows" for sample in (ours, theirs)]
     yield Figure(f"{name}: proving, {lengths[0]}", "s", proving[0], f"{PEER}, {lengths[1]}", proving[1], at_most=GOAL)
     yield Figure(f"{name}: verifying", "ms", verifying[0], PEER, verifying[1], at_most=GOAL)
@@ -148,7 +150,7 @@ def main() -> None:
     if not shipped().has_native_prover:
         raise SystemExit("the native prover is not built; fix: run make prover")
     miden = build_miden()
-    report(METHOD, (figure for function in PROGRAMS for figure in compare(miden, function)))
+    report(METHOD, (figure for call in CALLS for figure in compare(miden, *call)))
 
 
 if __name__ == "__main__":
