@@ -153,7 +153,27 @@ def test_lost_and_overwritten_files_of_the_cache_are_restored(index):
     assert "were overwritten" in require_same()
     assert "were overwritten" not in require_same()
     run("find", store, "-type", "f", "-exec", "touch", "{}", "+")  # as in a copy
+    for entry in (*store.glob("env-*"), *store.glob("wheel-*")):  # new entries then join the copied root
+        shutil.rmtree(entry)
     assert "were overwritten" not in require_same()
+
+
+def test_an_overwritten_file_stays_until_its_package_can_be_downloaded(index):
+    write_bundle(index)
+    store = Path("cache/native")
+    run("cp", "-a", STORE.root, store)
+    require_same()
+    copies = list(store.glob("*/usr/lib/python3.13/site-packages/**/b.*py*"))
+    for path in copies:  # as in a copy that has lost its hard links
+        path.unlink()
+        path.write_bytes(b"")
+    for entry in store.glob("file-*"):
+        shutil.rmtree(entry)
+    content = index.files.pop("b-1-py3-none-any.whl")
+    assert run(*RERUN).returncode
+    assert all(map(Path.exists, copies))
+    index.files["b-1-py3-none-any.whl"] = content
+    assert "were overwritten" in require_same()
 
 
 def test_an_author_publishes_nothing_from_an_overwritten_file(index):

@@ -54,7 +54,7 @@ async def prepare_here(run: RecipeRun, archive: Path | None, progress: Progress)
     """Get the runtime and the packages of the run, and unpack them. Raises a UserError or a WorldError."""
     lock = _find_local_lock(run)
     await _prepare(run, lock, archive, progress)
-    if lock and NativeStore().delete_overwritten_files(lock):
+    if lock and await NativeStore().delete_overwritten_files(lock):
         progress("note", OVERWRITTEN_NOTE)
         await _prepare(run, lock, archive, progress)
 

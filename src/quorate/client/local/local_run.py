@@ -211,7 +211,7 @@ async def open_native_engine(draft: Draft, slots: int = 1) -> AsyncIterator[Nati
         packages = await stack.enter_async_context(AsyncExitStack())
         await _hold_wheels(engine, draft, packages, note)
         # These results are stored and published, and a confirmation would read the same damaged files.
-        if engine.store.delete_overwritten_files(lock_of(draft.module)):
+        if await engine.store.delete_overwritten_files(lock_of(draft.module)):
             note(OVERWRITTEN_NOTE)
             await packages.aclose()
             await _hold_wheels(engine, draft, packages, note)

@@ -29,7 +29,7 @@ from quorate.execute.allowance import Allowance
 from quorate.execute.native.jailed import FILE_TIME_S
 from quorate.execute.native.jailed_local import PACKAGE_TIME_S
 from quorate.execute.native.job_packages import JobPackages, name_environment, name_root_entry
-from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
+from quorate.execute.native.rootfs import PYTHON_VERSION, required_packages, root_digest
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.native.wheel_trees import PLAIN, TREE
 from quorate.execute.packages.cache import DRAFT, CacheRecord, in_thread
@@ -46,6 +46,7 @@ from quorate.model.source_lock import SourceLock
 from quorate.model.wheel_lock import Wheel, WheelLock
 
 OVERWRITTEN_NOTE = "files in Quorate's cache were overwritten, so they are being restored"
+_UNPACKED_TIMES_S = (FILE_TIME_S, PACKAGE_TIME_S)
 
 
 class NativeStore:
@@ -95,25 +96,39 @@ class NativeStore:
     def has_environment(self, lock: EnvironmentLock) -> bool:
         return os.path.isdir(self.folder / self.name_entry(lock))
 
-    def delete_overwritten_files(self, lock: EnvironmentLock) -> bool:
-        """Delete those files of the lock's environment that lack the time which unpacking gives them, and return
-        whether there were any. The next preparation restores them like other lost files.
+    async def delete_overwritten_files(self, lock: EnvironmentLock) -> bool:
+        """Delete the overwritten files of the lock's environment, and return whether there were any. The next
+        preparation restores them like other lost files.
 
-        If all files lack it, the store is a copy, and the times say nothing.
+        Raises a WorldError, and deletes nothing, if the packages that restore them cannot be downloaded.
         """
-        name = self.name_entry(lock)
-        with self.cache.typed_faults():
-            statuses = [status for _, status in _list_files(self.folder / name / TREE)]
-            inodes = [one.st_ino for one in statuses if one.st_mtime not in (FILE_TIME_S, PACKAGE_TIME_S)]
-            if len(inodes) in (0, len(statuses)):
+        with contextlib.ExitStack() as held, self.cache.typed_faults():
+            paths = self._find_overwritten_files(self.name_entry(lock))
+            if not paths:
                 return False
-            overwritten = set(inodes)
-            parts = self.cache.records().get(name, CacheRecord()).needs
-            for entry in (*parts, name):  # the environment is last, so that the next check finishes a killed one
-                for path, status in _list_files(self.folder / entry / TREE):
-                    if status.st_ino in overwritten:
-                        Path(path).unlink(missing_ok=True)
+            is_root_damaged = any(path.is_relative_to(self.root) for path in paths)
+            for package in (*lock.packages, *(required_packages() if is_root_damaged else ())):
+                await self.files.hold(package, held, None)
+            for path in paths:
+                path.unlink(missing_ok=True)
         return True
+
+    def _find_overwritten_files(self, name: str) -> list[Path]:
+        """Return the files of an environment and its parts that lack the time which unpacking gives them.
+
+        Those of the environment are last, so that the next check finds what a killed repair has left.
+        """
+        if all(status.st_mtime in _UNPACKED_TIMES_S for _, status in _list_files(self.folder / name / TREE)):
+            return []
+        overwritten = []
+        copied_inodes: set[int] = set()
+        for entry in (*self.cache.records().get(name, CacheRecord()).needs, name):
+            files = dict(_list_files(self.folder / entry / TREE))
+            changed = {path: one.st_ino for path, one in files.items() if one.st_mtime not in _UNPACKED_TIMES_S}
+            if len(changed) == len(files):  # the entry is a copy, so its times say nothing
+                copied_inodes.update(changed.values())
+            overwritten += [Path(path) for path, inode in changed.items() if inode not in copied_inodes]
+        return overwritten
 
     @contextlib.asynccontextmanager
     async def environment(
