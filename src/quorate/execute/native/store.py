@@ -21,8 +21,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-import stat
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 from quorate.errors import InvalidField, UnsupportedMachine
@@ -30,10 +29,10 @@ from quorate.execute.allowance import Allowance
 from quorate.execute.native.jailed import FILE_TIME_S
 from quorate.execute.native.jailed_local import PACKAGE_TIME_S
 from quorate.execute.native.job_packages import JobPackages, name_environment, name_root_entry
-from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
+from quorate.execute.native.rootfs import PYTHON_VERSION, required_packages, root_digest
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.native.wheel_trees import PLAIN, TREE
-from quorate.execute.packages.cache import DRAFT, in_thread
+from quorate.execute.packages.cache import DRAFT, CacheRecord, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.packages.integrity import has_lost_files
 from quorate.execute.packages.tree_cache import TreeCache, deleted_meanwhile
@@ -45,6 +44,9 @@ from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.source_lock import SourceLock
 from quorate.model.wheel_lock import Wheel, WheelLock
+
+OVERWRITTEN_NOTE = "files in Quorate's cache were overwritten, so they are being restored"
+_UNPACKED_TIMES_S = (FILE_TIME_S, PACKAGE_TIME_S)
 
 
 class NativeStore:
@@ -94,17 +96,39 @@ class NativeStore:
     def has_environment(self, lock: EnvironmentLock) -> bool:
         return os.path.isdir(self.folder / self.name_entry(lock))
 
-    def find_changed_files(self, lock: EnvironmentLock) -> list[str]:
-        """Return the files of the lock's environment that lack the time which unpacking gives them.
+    async def delete_overwritten_files(self, lock: EnvironmentLock) -> bool:
+        """Delete the overwritten files of the lock's environment, and return whether there were any. The next
+        preparation restores them like other lost files.
 
-        If all do, the store is a copy, and the times say nothing.
+        Raises a WorldError, and deletes nothing, if the packages that restore them cannot be downloaded.
         """
-        tree = self.folder / self.name_entry(lock) / TREE
-        paths = (f"{folder}/{name}" for folder, _, names in os.walk(tree) for name in names)
-        with self.cache.typed_faults():
-            times = {path: status.st_mtime for path in paths if stat.S_ISREG((status := os.lstat(path)).st_mode)}
-        changed = sorted(path for path, time_s in times.items() if time_s not in (FILE_TIME_S, PACKAGE_TIME_S))
-        return changed if len(changed) < len(times) else []
+        with contextlib.ExitStack() as held, self.cache.typed_faults():
+            paths = self._find_overwritten_files(self.name_entry(lock))
+            if not paths:
+                return False
+            is_root_damaged = any(path.is_relative_to(self.root) for path in paths)
+            for package in (*lock.packages, *(required_packages() if is_root_damaged else ())):
+                await self.files.hold(package, held, None)
+            for path in paths:
+                path.unlink(missing_ok=True)
+        return True
+
+    def _find_overwritten_files(self, name: str) -> list[Path]:
+        """Return the files of an environment and its parts that lack the time which unpacking gives them.
+
+        Those of the environment are last, so that the next check finds what a killed repair has left.
+        """
+        if all(status.st_mtime in _UNPACKED_TIMES_S for _, status in _list_files(self.folder / name / TREE)):
+            return []
+        overwritten = []
+        copied_inodes: set[int] = set()
+        for entry in (*self.cache.records().get(name, CacheRecord()).needs, name):
+            files = dict(_list_files(self.folder / entry / TREE))
+            changed = {path: one.st_ino for path, one in files.items() if one.st_mtime not in _UNPACKED_TIMES_S}
+            if len(changed) == len(files):  # the entry is a copy, so its times say nothing
+                copied_inodes.update(changed.values())
+            overwritten += [Path(path) for path, inode in changed.items() if inode not in copied_inodes]
+        return overwritten
 
     @contextlib.asynccontextmanager
     async def environment(
@@ -143,6 +167,18 @@ class NativeStore:
 
 def mount_entry(name: str) -> tuple[JailMount, ...]:
     return (JailMount(f"{name}/{TREE}", "/usr"),)
+
+
+def _list_files(top: Path) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the regular files below a directory, which may be absent or be discarded meanwhile."""
+    waiting = [str(top)]
+    while waiting:
+        with contextlib.suppress(FileNotFoundError):
+            for entry in list(os.scandir(waiting.pop())):
+                if entry.is_file(follow_symlinks=False):
+                    yield entry.path, entry.stat()
+                elif entry.is_dir(follow_symlinks=False):
+                    waiting.append(entry.path)
 
 
 def _require_platform(wheel: Wheel, python: str) -> None:
