@@ -8,7 +8,7 @@ import re
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
@@ -51,22 +51,21 @@ FORM = f"username=admin&password={PASSWORD}&csrfmiddlewaretoken={TOKEN}"
 LOGIN = Load("a Django login", "/admin/login/", FORM, 302, sized(2), 2)
 
 
-def processor_ms(pids: list[int]) -> float:
-    """Return the time of these processes, and of the children that they have reaped.
+def processor_ms(pids: list[int], parents: Sequence[int] = ()) -> float:
+    """Return the time of these processes, and of the children that they and the `parents` have reaped.
 
     The ticks in `stat` are longer than a request, so they serve only for the children, which have no other record.
     """
-    total_s = 0.0
-    for pid in pids:
+    total_s = sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)  # the clock that clock_getcpuclockid(3) gives
+    for pid in (*pids, *parents):
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         total_s += sum(map(int, fields[13:15])) / os.sysconf("SC_CLK_TCK")
-        total_s += time.clock_gettime(~pid << 3 | 2)  # the clock that clock_getcpuclockid(3) gives
     return 1000 * total_s
 
 
-def cost_ms(host: str, load: Load, pids: Callable[[], list[int]]) -> float:
+def cost_ms(host: str, load: Load, pids: Callable[[], list[int]], parents: Sequence[int] = ()) -> float:
     headers = {"Host": host, "Content-Type": load.content_type, "Cookie": f"csrftoken={TOKEN}"}
-    before = processor_ms(pids())
+    before = processor_ms(pids(), parents)
     with contextlib.closing(HTTPConnection("127.0.0.1", int(host.partition(":")[2]), timeout=60)) as connection:
         for _ in range(load.times):
             connection.request("POST" if load.body else "GET", load.path, load.body, headers)
@@ -75,7 +74,7 @@ def cost_ms(host: str, load: Load, pids: Callable[[], list[int]]) -> float:
             if response.status != load.status:
                 raise SystemExit(f"{host}{load.path}: {response.status} {answer!r:.200}")
     time.sleep(REST_S)  # a reply does not wait for the fourth member
-    return (processor_ms(pids()) - before) / load.times
+    return (processor_ms(pids(), parents) - before) / load.times
 
 
 @contextlib.contextmanager
@@ -109,7 +108,7 @@ def figures(net: Network, python: Path, folder: str, entry: str, *loads: Load) -
             member, worker, theirs = alternating(
                 ROUNDS,
                 partial(cost_ms, our_host, load, lambda: nodes + workers()),
-                partial(cost_ms, our_host, load, workers),
+                partial(cost_ms, our_host, load, workers, nodes),  # an idle worker may end meanwhile
                 partial(cost_ms, their_host, load, lambda: [master, *descendants(master)]),
             )
             copies = MEMBERS if load.body else 1
