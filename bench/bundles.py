@@ -74,6 +74,7 @@ def verify_figures(small: Path, large: Path) -> list[Figure]:
 def main() -> None:
     with workplace() as top:
         os.environ["QUORATE_HOME"] = f"{top}/home"
+        run("git", "init", "--quiet")  # this checkout ignores the directory, and ignored files are not published
         figures = [rerun_figure("of a script", ROOT / "examples" / "study", "study.py", top)]
         if sized(1, 0):
             figures.append(rerun_figure("in R", PROJECTS / "r", "study.R", top))
