@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.support.projects import BUNDLE, list_skipped, open_author
+from tests.support.projects import BUNDLE, list_skipped, open_author, read_bundle
 from tests.support.scripts import write
 
 pytestmark = pytest.mark.slow
@@ -66,6 +66,16 @@ def test_compiled_files_of_unknown_origin_are_not_used(compiled, author):
     shutil.rmtree("../cache")
     write({"settings.py": "FACTOR = 3"})
     assert author.run().out == "63 1\n"
+
+
+def test_compiled_files_beside_withheld_data_need_a_decision(author):
+    write(PROJECT | {"settings.py": "FACTOR = int(open('raw.txt').read())", "raw.txt": "73519"})
+    steps = "--withhold raw.txt --env NUMBA_CACHE_DIR=compiled compile.py --then analysis.py"
+    author.refuse(steps, "add --withhold compiled; to publish, add --disclose compiled")
+    author.publish(f"--withhold compiled {steps}")
+    assert not read_bundle("out/compiled/")
+    author.publish(f"--disclose compiled {steps}")
+    assert read_bundle("out/compiled/")
 
 
 def write_stale_program(condition):

@@ -30,7 +30,7 @@ from quorate.model.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MIB
 from quorate.publishing import withholding
 from quorate.publishing.citation import CITATION_FILE
-from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent
+from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent, require_no_compiled_arrays
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.project_runs import ProjectRun
@@ -129,7 +129,10 @@ class BundleContents:
         unread = withholding.require_no_withheld_rows(
             guarded, result.written, result.files, self._withheld_outputs, disclosed
         )
-        require_consent(list(self._list_public_files()), disclosed, ask)
+        public = list(self._list_public_files())
+        if guarded.recipe.withheld or self._withheld_outputs:
+            require_no_compiled_arrays(public, disclosed)
+        require_consent(public, disclosed, ask)
         if unread:
             progress(
                 "note",

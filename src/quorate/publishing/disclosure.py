@@ -87,6 +87,17 @@ def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: 
         raise PolicyRefused(said, field="bundle", fix=_suggest_options(doubtful))
 
 
+def require_no_compiled_arrays(files: Sequence[PublicFile], disclosed: Sequence[str]) -> None:
+    """Raise PolicyRefused for numba's compiled files, in which the search for withheld rows would find nothing."""
+    allowed = [os.path.abspath(path) for path in disclosed]
+    compiled = (file.name for file in files if file.name.endswith(".nbc"))
+    if names := [name for name in compiled if not any(map(Path(os.path.abspath(name)).is_relative_to, allowed))]:
+        place = [os.path.dirname(os.path.dirname(names[0])) or names[0]]
+        said = f"numba may have copied withheld data from global arrays into {some(names, 1)}"
+        private, public = (write_options(option, place) for option in ("--withhold", "--disclose"))
+        raise PolicyRefused(said, field="bundle", fix=f"to keep private, add {private}; to publish, add {public}")
+
+
 def _has_own_code(profile: PublicFile) -> bool:
     return bool(profile.head and list_announcements({".Rprofile": profile.head}))
 
