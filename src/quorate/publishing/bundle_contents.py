@@ -30,7 +30,14 @@ from quorate.model.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MIB
 from quorate.publishing import withholding
 from quorate.publishing.citation import CITATION_FILE
-from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent, require_no_compiled_arrays
+from quorate.publishing.disclosure import (
+    LOG,
+    STDOUT,
+    PublicFile,
+    list_undisclosed,
+    require_consent,
+    require_numba_consent,
+)
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.project_runs import ProjectRun
@@ -110,9 +117,7 @@ class BundleContents:
         result = self._result
         withholding.require_no_secret_settings(recipe)
         require_acceptable_recipe(recipe)
-        allowed = {os.path.abspath(name) for name in disclosed}
-        places = {name_of(path): Path(os.path.abspath(name_of(path))) for path in sorted(self._withheld_names)}
-        if names := [name for name, place in places.items() if allowed.isdisjoint(map(str, (place, *place.parents)))]:
+        if names := list_undisclosed(map(name_of, sorted(self._withheld_names)), disclosed):
             said = f"the run lists or tests the withheld {some(names)}, so the bundle would publish those names"
             fix = (
                 "let the script name the files that it needs, or add --disclose with their directory to allow the names"
@@ -131,7 +136,7 @@ class BundleContents:
         )
         public = list(self._list_public_files())
         if guarded.recipe.withheld or self._withheld_outputs:
-            require_no_compiled_arrays(public, disclosed)
+            require_numba_consent(public, disclosed)
         require_consent(public, disclosed, ask)
         if unread:
             progress(

@@ -7,7 +7,7 @@ import shlex
 import subprocess
 import tempfile
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -87,12 +87,17 @@ def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: 
         raise PolicyRefused(said, field="bundle", fix=_suggest_options(doubtful))
 
 
-def require_no_compiled_arrays(files: Sequence[PublicFile], disclosed: Sequence[str]) -> None:
-    """Raise PolicyRefused for numba's compiled files, in which the search for withheld rows would find nothing."""
-    allowed = [os.path.abspath(path) for path in disclosed]
-    compiled = (file.name for file in files if file.name.endswith(".nbc"))
-    if names := [name for name in compiled if not any(map(Path(os.path.abspath(name)).is_relative_to, allowed))]:
-        place = [os.path.dirname(os.path.dirname(names[0])) or names[0]]
+def list_undisclosed(names: Iterable[str], disclosed: Sequence[str]) -> list[str]:
+    """Return the names that `--disclose` covers neither directly nor by a directory."""
+    allowed = {Path(os.path.abspath(name)) for name in disclosed}
+    places = {name: Path(os.path.abspath(name)) for name in names}
+    return [name for name, place in places.items() if allowed.isdisjoint((place, *place.parents))]
+
+
+def require_numba_consent(files: Sequence[PublicFile], disclosed: Sequence[str]) -> None:
+    """Raise PolicyRefused unless numba's compiled files are disclosed. The search for withheld rows misses them."""
+    if names := list_undisclosed((file.name for file in files if file.name.endswith(".nbc")), disclosed):
+        place = [os.path.dirname(os.path.dirname(names[0])) or names[0]]  # its cache has one level of directories
         said = f"numba may have copied withheld data from global arrays into {some(names, 1)}"
         private, public = (write_options(option, place) for option in ("--withhold", "--disclose"))
         raise PolicyRefused(said, field="bundle", fix=f"to keep private, add {private}; to publish, add {public}")
