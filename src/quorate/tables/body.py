@@ -78,16 +78,17 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
         if options.header_row is None and not is_settled:
             first = "read the named rows by the first header" if options.rows else "read the first table"
             choices = [offer_header(header.rows[0] + 1, first), offer_header(second + 1, "read the second table")]
-            choices += [] if options.rows else [offer_skipping(options, [second + 1], "read both as one"), BY_NUMBER]
+            if not options.rows:
+                choices = [offer_skipping(options, [second + 1], "read both as one"), *choices, BY_NUMBER]
             said = f"a second table begins in this row: {_show_row(grid, second)}"
             raise UnclearTable(said, field=f"row {second + 1} of {name}", choices=choices)
         skip("other tables", () if options.rows else range(second, grid.height))
     skip("notes", () if options.rows else sorted({*_footer(grid, header, np.flatnonzero(is_data)), *_comments(grid)}))
     if header.rows and not options.rows and (changed := _changed_header(grid, header.rows[-1], is_data & is_wanted)):
         choices = [
+            offer_skipping(options, [changed + 1], "read all rows by the first header"),
             offer_skipping(options, RowRange(changed + 1, None), "read the rows above it"),
             offer_header(changed + 1, "read the rows below it"),
-            offer_skipping(options, [changed + 1], "read all rows by the first header"),
         ]
         said = f"the header is repeated with different column names: {_show_row(grid, changed)}"
         raise UnclearTable(said, field=f"row {changed + 1} of {name}", choices=choices)
@@ -247,7 +248,7 @@ def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options
         # If all rows are too long, nothing shows which columns lack their names.
         is_all = widths.min() == widths.max()
         choices = [BY_NUMBER] if is_all else offer_skipping_few(options, rows[is_long] + 1, "that are too long")
-        raise UnclearTable(said, field=f"row {at + 1} of {name}", choices=[*choices, FROM_LEFT])
+        raise UnclearTable(said, field=f"row {at + 1} of {name}", choices=[FROM_LEFT, *choices])
     names = grid.row(named[0])
     needed = max(at for at, cell in enumerate(names, 1) if cell)
     if widths.max() == widths.min() > 1 and len(rows) > 2:

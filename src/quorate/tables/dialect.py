@@ -11,6 +11,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
+from quorate.files.csv_rows import split_rows
 from quorate.model.units import MIB
 from quorate.tables.options import ReadingOptions
 from quorate.tables.spelling import Kind, kind_of
@@ -27,10 +28,11 @@ class Dialect(NamedTuple):
 
     def rows(self, text: str) -> Iterator[list[str]]:
         """Split text into rows of any width, which pyarrow cannot do."""
-        lines = io.StringIO(text, newline="")
-        if self.has_quotes:
-            return csv.reader(lines, delimiter=self.separator, skipinitialspace=True)
-        return (line.rstrip("\r\n").split(self.separator) for line in lines)
+        return split_rows(text, self.separator, has_quotes=self.has_quotes, skips_spaces=self.has_quotes)
+
+    def has_padded_quotes(self, sample: str) -> bool:
+        """Return whether spaces stand between a separator and the quotation mark that opens a cell."""
+        return self.has_quotes and bool(re.search(f'{re.escape(self.separator)} +"[^\\s,;"]', sample))
 
     def first_rows(self, sample: str) -> list[list[str]]:
         rows: list[list[str]] = []

@@ -8,6 +8,10 @@ from typing import NamedTuple
 
 from quorate.errors import BadTable
 
+QUESTION_LETTERS_MAX = 700
+"""Ten lines of 80 letters, less what the command line and the callers add."""
+FLAGS_LETTERS_MAX = 160
+
 
 class Choice(NamedTuple):
     """One answer. `options` has keywords of `table` with their values, which replace those that were given."""
@@ -30,10 +34,25 @@ class Choice(NamedTuple):
 
 
 class UnclearTable(BadTable):
-    """A table can be read in several ways. `message` shows the row or sheet, and `choices` has the ways."""
+    """A table can be read in several ways. `message` shows the row or sheet, and `choices` has the ways.
+
+    If a choice leaves all rows and values as they are, it comes first. `fix` names those that fit on ten lines.
+    """
 
     def __init__(self, message: str, *, field: str, choices: Sequence[Choice]) -> None:
-        super().__init__(
-            message, field=field, fix="pass " + ", or ".join(f"{one.spellings} to {one.meaning}" for one in choices)
-        )
+        super().__init__(_shorten(message, 300), field=_shorten(field, 160))
         self.choices = tuple(choices)
+        rest = "--json to list all options (`choices` in Python)"
+        room = QUESTION_LETTERS_MAX - len(self.message) - len(self.field) - len(rest)
+        offers = []
+        for choice in choices:
+            length = len(f", or {choice.flags} to {choice.meaning}")
+            if length <= room and len(choice.flags) <= FLAGS_LETTERS_MAX:
+                offers.append(f"{choice.spellings} to {choice.meaning}")
+                room -= length
+        self.fix = "pass " + ", or ".join(offers if len(offers) == len(choices) else [*offers, rest])
+
+
+def _shorten(text: str, letters: int) -> str:
+    """Cut out the middle of a text that a long name or cell has made longer than `letters`."""
+    return text if len(text) <= letters else f"{text[: letters // 2 - 3]}...{text[-letters // 2 :]}"

@@ -61,7 +61,7 @@ def grid_of(data: bytes, name: str, dialect: Dialect, sample: str) -> Grid:
     separator = dialect.separator.encode()
     if separator == b" ":
         data = _single_spaced(data)
-    elif dialect.has_quotes and re.search(f'{re.escape(dialect.separator)} +"[^\\s,;"]', sample):
+    elif dialect.has_padded_quotes(sample):
         data = re.sub(re.escape(separator) + rb' +(?=")', lambda _: separator, data)
     counts = Counter(map(len, reversed(dialect.first_rows(sample))))
     width = max(counts, key=counts.__getitem__, default=1)

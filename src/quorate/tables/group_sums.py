@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 
 from quorate.tables.row_sums import BEYOND_CHANCE, SAMPLE_ROWS, RowSums
+from quorate.tables.total_labels import is_ledger_side
 
 if TYPE_CHECKING:
     from quorate.tables.text_column import TextColumn
@@ -38,7 +39,7 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
     for values, unit, inside in _candidates(sums, rows, keys, has_number):
         own = values[inside].sum()
         others = values[~inside].sum()
-        if own <= 0 or others < own / 2:
+        if own <= 0 or others < own / 2 or is_ledger_side(keys, rows[inside], rows):
             continue
         # 100 + 200 = 300 is as likely as 1 + 2 = 3.
         step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))

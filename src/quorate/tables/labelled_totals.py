@@ -294,10 +294,15 @@ def _total_categories(sums: RowSums, categories: Categories, has_number: Any) ->
         parts = means[:, is_part]
         low = parts.min(axis=1, keepdims=True)
         high = parts.max(axis=1, keepdims=True)
-        is_largest = ((low >= 0) & (means > high) & (means > 1.5 * parts.mean(axis=1, keepdims=True))).any(axis=0)
+        is_above = (low >= 0) & (means > high) & (means > 1.5 * parts.mean(axis=1, keepdims=True))
+        is_largest = is_above.any(axis=0)
+        # In a long list of accounts, a column that follows from the label has their numbers. The highest is no total.
+        pairs = zip(sums.columns, means, strict=True)
+        is_code = np.array([((column == own[codes]) & (column > 0)).mean() > 0.7 for column, own in pairs])
+        is_code &= SHORT_LIST_MAX < len(counts) <= sums.height / 3 and not is_code.all()
         is_central = ((low < means) & (means < high)).any(axis=0) & (counts > 1) & (len(counts) <= SHORT_LIST_MAX)
         is_regular = (2 * counts >= np.median(counts[is_part])) & (counts <= 2 * counts[is_part].max())
         holds_most = ((low >= 0) & (means > high) & (2 * means > parts.sum(axis=1, keepdims=True))).mean(axis=0) > 0.1
-        found |= is_regular & categories.likely & (is_central | (is_largest & (counts > 1)))
+        found |= is_regular & categories.likely & (is_central | (is_above[~is_code].any(axis=0) & (counts > 1)))
         found |= is_regular & (categories.likely | categories.possible) & is_largest & holds_most
     return found[codes] & has_number

@@ -26,11 +26,12 @@ def find_total_doubt(
     if not options.rows and (parts := [source.rows[at] for at in totals.breakdown if is_kept[at]]):
         meaning = "use only the first rows that add up to the total above them"
         last_resort.append(Choice({"rows": f"{parts[0]}-{parts[-1]}", "totals": "keep"}, meaning))
+    keep = KEEP._replace(meaning="count every row, even the certain totals") if sure else KEEP
     if nested:
         said = "some rows seem to be subtotals of others, and there may be more; --rows or --where can name one level"
         choices = [
+            keep,
             _skip(source, options, sorted({*sure, *doubtful, *nested}), "count all other rows", totals="keep"),
-            KEEP,
         ]
         if others := sorted(sure + doubtful):
             choices.append(_skip(source, options, others, f"leave out only {_in_words(source, others)}", totals="keep"))
@@ -48,7 +49,7 @@ def find_total_doubt(
         choices.append(_skip(source, options, sure, "leave out only the certain totals", totals="keep"))
     said = "the table seems to contain a total or summary of other rows, which would be counted twice"
     said = said if doubtful else "the table continues below its total, with rows that may not be data"
-    return _ask(source, name, doubtful or trailing, said, [*choices, KEEP, *last_resort])
+    return _ask(source, name, doubtful or trailing, said, [keep, *choices, *last_resort])
 
 
 def _offer_first_block(source: Source, totals: list[int], is_kept: Any) -> list[Choice]:
@@ -82,5 +83,5 @@ def _in_words(source: Source, rows: Sequence[int]) -> str:
 
 
 def _ask(source: Source, name: str, rows: Sequence[int], said: str, choices: list[Choice]) -> UnclearTable:
-    shown = ", ".join(f"row {source.rows[at]} is {source.show_row(at)[:60]!r}" for at in rows[:2])
+    shown = ", ".join(f"row {source.rows[at]} is {source.show_row(at)[:50]!r}" for at in rows[:2])
     return UnclearTable(f"{said} ({shown})", field=f"{_in_words(source, rows)} of {name}", choices=choices)

@@ -48,7 +48,13 @@ def proved_marks(cells: TextColumn) -> set[str]:
     return set(_Shapes(cells).proofs)
 
 
-def _offer_mark(mark: str) -> Choice:
+def find_decimal_mark(cells: TextColumn, is_point_usual: Callable[[], bool]) -> tuple[str, Doubt | None]:
+    """Return the decimal mark with which `numbers_of` reads a column, and its doubt if the cells do not decide."""
+    return _Shapes(cells).find_mark("", is_point_usual)
+
+
+def offer_mark(mark: str) -> Choice:
+    """Return the choice that states this decimal mark."""
     return Choice({"decimal": mark}, f"read a {MARK_NAMES[mark]}")
 
 
@@ -118,7 +124,7 @@ class _Shapes:
             self._spellings = {code: one for code, one in spellings.items() if one.unit or not one.has_letters}
 
     def numbers(self, decimal: str, is_point_usual: Callable[[], bool]) -> Numbers:
-        mark, doubt = self._mark(decimal, is_point_usual)
+        mark, doubt = self.find_mark(decimal, is_point_usual)
         floats = np.full(len(self._cells), np.nan)
         gaps = np.zeros(len(self._cells), bool)
         order = np.argsort(np.minimum(self._codes, SHAPES_MAX).astype(np.uint16), kind="stable")
@@ -150,12 +156,12 @@ class _Shapes:
     def _example(self, code: int) -> str:
         return self._cells[self._first(code)].strip()
 
-    def _mark(self, decimal: str, is_point_usual: Callable[[], bool]) -> tuple[str, Doubt | None]:
+    def find_mark(self, decimal: str, is_point_usual: Callable[[], bool]) -> tuple[str, Doubt | None]:
         if mark := decimal or min(self.proofs, key=self.proofs.__getitem__, default=""):
             for other in self.proofs.keys() - {mark}:
                 said = f"{self._example(self.proofs[other])!r} is not a number with a {MARK_NAMES[mark]}"
                 said += "" if decimal else f", which {self._example(self.proofs[mark])} in this column uses"
-                choices = () if mark in self.proofs else (_offer_mark(other),)
+                choices = () if mark in self.proofs else (offer_mark(other),)
                 odd = self._find_cells(lambda one: mark not in one.marks)
                 return mark, Doubt(
                     int(odd[0]), said, "select the rows of one kind with --rows or --where", choices, odd
@@ -163,7 +169,7 @@ class _Shapes:
         for code in range(len(self._texts)) if mark == "," and not decimal else ():
             if LIST.fullmatch(self._texts[code]):
                 said = f"{self._example(code)} is a list, so {self._example(self.proofs[mark])} may be one too"
-                return mark, Doubt(self._first(code), said, choices=(_offer_mark(","),))
+                return mark, Doubt(self._first(code), said, choices=(offer_mark(","),))
         unclear = [code for code, one in self._spellings.items() if one.is_ambiguous]
         if decimal or not unclear:
             return mark or ".", None
@@ -178,7 +184,7 @@ class _Shapes:
         said = f"{cell} can mean {plain_number(cell, '.')} or {plain_number(cell, ',')}"
         # The search for totals still needs numbers. Read as thousands, they add up in either case.
         return "." if has_comma else ",", Doubt(
-            self._first(unclear[0]), said, choices=(_offer_mark("."), _offer_mark(","))
+            self._first(unclear[0]), said, choices=(offer_mark("."), offer_mark(","))
         )
 
     def _is_surely_grouped(self, unclear: list[int]) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -67,6 +67,12 @@ _COUNTRIES = (
     "germany|france|italy|spain|poland|china|india|japan|brazil|nigeria|kenya|canada|mexico|egypt|albania|algeria"
     "|italien?|spanien|polen|allemagne|espagne|alemania|francia|deu?|fra?|ita?|esp?"
 )
+_LEDGER_SIDES = (
+    "revenues?|income|receipts?|credits?|cr|liabilit(?:y|ies)|einnahmen?|ertrag|erträge|haben|recettes?|ingresos?"
+    "|receitas?|entrat[ae]|baten",
+    "expenses?|expenditures?|spending|payments?|debits?|dr|assets?|ausgaben?|aufwand|aufwendungen|soll|dépenses?"
+    "|gastos?|despesas?|spes[ae]|lasten",
+)
 _ANY = f"{_SUMS}|{_WHOLES}|{_SUMMARIES}"
 _WORDS = f"{_ANY}|{_EVERY}|{_BROAD}|{_UNIONS}|{_REGIONS}|{_NATIONS}"
 _NO_LETTER = "[^a-zà-žа-я]"
@@ -122,6 +128,19 @@ class Labels(NamedTuple):
 def derived(column: TextColumn) -> Any:
     """Return a mask of the rows that, below a total, are calculated from it."""
     return column.matches(f"(?i)(?:^|{_NO_LETTER})(?:{_DERIVED}|{_OF_WHICH}|{_ANY})(?:$|{_NO_LETTER})")
+
+
+def is_ledger_side(keys: Sequence[TextColumn], group: Any, rows: Any) -> bool:
+    """Return whether a column labels the `group` as one side of a ledger, and all other `rows` as its other side.
+
+    Revenues balance expenses without containing them. Only words tell that from states beside their counties.
+    """
+    first, second = (rf"(?i)^\s*(?:{words})\s*$" for words in _LEDGER_SIDES)
+    return any(
+        key.take(np.sort(group)).matches(own).all() and key.take(np.setdiff1d(rows, group)).matches(other).all()
+        for key in keys
+        for own, other in ((first, second), (second, first))
+    )
 
 
 def may_name_totals(column: TextColumn) -> bool:

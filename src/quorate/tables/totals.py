@@ -17,7 +17,7 @@ from quorate.tables.labelled_totals import claims_a_sum, labelled_totals, set_ap
 from quorate.tables.reconciliation import highest_totals, missed_totals, overlapping
 from quorate.tables.row_sums import BEYOND_CHANCE, SAMPLE_ROWS, RowSums
 from quorate.tables.sum_trees import tree_of
-from quorate.tables.total_labels import Labels, derived, dimensions
+from quorate.tables.total_labels import Labels, derived, dimensions, is_ledger_side
 
 if TYPE_CHECKING:
     from quorate.tables.text_column import TextColumn
@@ -104,7 +104,7 @@ def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubt
         return sorted(tree.heads)
     left = ~(sure | doubtful)
     left[list(tree.heads)] = False
-    unnamed = sorted(tree.heads) + _unnamed(sums, left)
+    unnamed = sorted(tree.heads) + _unnamed(sums, keys, left)
     if unnamed:
         # If the remaining rows are just the parts of one total, those that were set aside are not.
         parts = np.setdiff1d(np.flatnonzero(~(sure | doubtful)), unnamed, assume_unique=True)
@@ -112,7 +112,7 @@ def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubt
         sure[unnamed] = any(sums.digits(top, parts) >= CERTAIN_DIGITS for top in tops)
     grouped, nested = _grouped(sums, keys, ~(sure | doubtful), has_number)
     doubtful[grouped] = True
-    doubtful[_unnamed(sums, ~(sure | doubtful)) if grouped else unnamed] = True
+    doubtful[_unnamed(sums, keys, ~(sure | doubtful)) if grouped else unnamed] = True
     doubtful[_second_breakdowns(sums, sure | doubtful)] = True
     return nested
 
@@ -159,13 +159,13 @@ def _second_breakdowns(sums: RowSums, is_total: Any) -> list[int]:
     return found
 
 
-def _unnamed(sums: RowSums, left: Any) -> list[int]:
+def _unnamed(sums: RowSums, keys: Sequence[TextColumn], left: Any) -> list[int]:
     """Find the totals that only arithmetic shows, level by level."""
     unnamed: list[int] = []
     for _ in range(LEVELS_MAX):
         rows = np.flatnonzero(left)
         found = sums.grand_total(rows) or (sums.subtotals(rows) if len(rows) > 3 else []) or sums.leading_group(rows)
-        if not found:
+        if not found or (len(found) > 1 and is_ledger_side(keys, found, rows)):
             break
         left[found] = False
         unnamed += found

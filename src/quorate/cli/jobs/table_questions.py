@@ -10,6 +10,10 @@ from quorate.cli.terminal import confirmation, render
 from quorate.errors import BadTable
 from quorate.tables.doubts import UnclearTable
 
+_LINES_MAX = 10
+_LINE_LETTERS = 80
+_MORE = "; --json lists more options"
+
 
 def describe_choices(error: BadTable) -> dict[str, Any]:
     """Rewrite the fix of an UnclearTable with command-line options, and return its choices for `--json`."""
@@ -28,8 +32,15 @@ def ask_for_options(error: BadTable, given: Sequence[str]) -> list[str] | None:
     if not isinstance(error, UnclearTable):
         return None
     flags = [confirmation.quote_words(_list_arguments(choice.options)) for choice in error.choices]
-    answers = [f"{choice.meaning} ({typed})" for choice, typed in zip(error.choices, flags, strict=True)]
-    at = confirmation.choose(f"{error.field}: {error.message}", answers)
+    question = f"{error.field}: {error.message}"
+    answers = []
+    lines = len(question + _MORE) // _LINE_LETTERS + 2  # with the prompt
+    for choice, typed in zip(error.choices, flags, strict=True):
+        answer = f"{choice.meaning} ({typed if len(typed) <= 40 else typed[:37] + '...'})"
+        lines += len(f"  1  {answer}") // _LINE_LETTERS + 1
+        if lines <= _LINES_MAX:
+            answers.append(answer)
+    at = confirmation.choose(question + _MORE * (len(answers) < len(flags)), answers)
     if at is None:
         return None
     render.note_field("chosen", flags[at])

@@ -12,6 +12,8 @@ from typing import Any
 import pytest
 
 from quorate.cli.main import main
+from quorate.products.requests.client.table_cells import parse_cell
+from quorate.products.requests.rules.description import Column, Layout, parse_draft
 
 pytestmark = pytest.mark.slow
 pd = pytest.importorskip("pandas")
@@ -48,7 +50,8 @@ def publish(capsys: pytest.CaptureFixture[str], *arguments: str) -> None:
     assert main(["data", "describe", *arguments]) == 0, capsys.readouterr().err
     capsys.readouterr()
     assert main(["data", "publish", "t.toml", "--out", "out", "--json"]) == 0, capsys.readouterr().err
-    assert json.loads(capsys.readouterr().out)["warnings"] == []
+    warnings = json.loads(capsys.readouterr().out)["warnings"]
+    assert ["the mock has arbitrary values" in one for one in warnings] == ([] if "--schema" in arguments else [True])
     for value in ("Quill", "731", "8125", "1987", "417"):
         assert value not in Path("t.toml").read_text()
 
@@ -72,6 +75,13 @@ def require_same_types(read: Any, name: str, **call: Any) -> None:
         (TEXT.partition("\n")[2], ["--header-row", "0"], {"header": None}),
         ("Export for Quill\n\n" + TEXT, [], {"skiprows": 2}),
         ('"a" "b"\n"1" 7311 "x y"\n"2" 7312 "z"\n', ["--separator", "space"], {"sep": " "}),
+        ("k;v\na;4,5\nb;2.048,75\n", [], {"sep": ";", "decimal": ",", "thousands": "."}),
+        ('k,v\na,"2,048.75"\nb,3.5\n', [], {}),
+        ("k;v\na;2'048\nb;35\n", [], {"sep": ";", "thousands": "'"}),
+        ('k, v\n5, "a,b"\n6, "c"\n', [], {"skipinitialspace": True}),
+        ('k,v\n"a\\",5\nb,6\n', [], {}),
+        ("k,v\na,5\nb,n.a.\nc,9\n", [], {"na_values": "n.a."}),
+        pytest.param(f'k,v\na,5\n"{"x, " * 50_000}",6\n', [], {}, id="long cell"),
     ],
 )
 def test_a_csv_mock_has_the_dialect_of_its_real_file(
@@ -96,6 +106,57 @@ def test_what_the_file_does_not_decide_is_reported(capsys: pytest.CaptureFixture
     warnings = capsys.readouterr().err
     assert "t.fee: most cells look like numbers" in warnings
     assert "t.day: day and month could be swapped" in warnings
+
+
+@pytest.mark.parametrize(("group", "mark"), [",.", ".,"])
+def test_a_count_is_not_taken_for_a_fraction(group: str, mark: str, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("t.csv").write_text(f"town\tn\na\t3{group}906\nb\t12{group}450\nc\t640\n")
+    assert main(["data", "describe", "t.csv", "--json"]) != 0
+    assert ["--decimal", mark] in [one["arguments"] for one in json.loads(capsys.readouterr().out)["error"]["choices"]]
+    publish(capsys, "t.csv", "--decimal", mark)
+    (table,) = parse_draft(Path("t.toml").read_bytes(), "t.toml").tables
+    assert parse_cell(f"12{group}450", table.columns[1], table.layout) == 12450
+    require_same_types(pd.read_csv, "t.csv", sep="\t", decimal=mark, thousands=group)
+
+
+def test_a_description_without_groups_keeps_its_meaning() -> None:
+    assert parse_cell("12,450", Column("n", "number"), Layout("csv", decimal=",")) == 12.45
+    with pytest.raises(ValueError, match="12,450"):
+        parse_cell("12,450", Column("n", "number"), Layout("csv"))
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("u;v\n1.204;2.5\n3.118;7.25\n", "read with a decimal point, like the other columns"),
+        ('k,v\na,"1,3"\nb,2\n', "if they are lists"),
+        ("k,v\na,31\nb,14\nTotal,45\n", "totals in row 4"),
+        ("k,v\na,31\nb,14\nSource: our books\n", "notes in row 4"),
+    ],
+)
+def test_the_reader_s_findings_are_warnings(text: str, said: str, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("t.csv").write_text(text)
+    assert main(["data", "describe", "t.csv"]) == 0
+    assert said in capsys.readouterr().err
+
+
+def test_an_incomplete_description_is_published_with_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("t.csv").write_text("sex,age\n1,40\n2,57\n")
+    assert main(["data", "describe", "t.csv", "--out", "draft.toml"]) == 0
+    for said in ("'draft' seems unedited", "arbitrary values in age;"):
+        assert main(["data", "publish", "draft.toml", "--out", "out"]) == 0
+        assert said in capsys.readouterr().err
+        Path("draft.toml").write_text(Path("draft.toml").read_text().replace("# range", "range", 1))
+    assert main(["data", "publish", "draft.toml", "--out", "out"]) == 0
+    assert not capsys.readouterr().err
+
+
+def test_a_schema_decides_the_decimal_mark() -> None:
+    Path("t.csv").write_text("k;v\na;1,204\nb;3,118\n")
+    fields = [{"name": "k"}, {"name": "v", "type": "number", "decimalChar": ","}]
+    Path("s.json").write_text(json.dumps({"fields": fields}))
+    assert main(["data", "describe", "t.csv", "--schema", "s.json"]) == 0
+    assert 'decimal = ","' in Path("t.toml").read_text()
 
 
 def test_a_workbook_mock_has_the_sheet_and_the_types(capsys: pytest.CaptureFixture[str]) -> None:

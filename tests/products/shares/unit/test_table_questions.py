@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
@@ -11,6 +12,8 @@ import pytest
 pytest.importorskip("numpy", reason="needs the extra shares")
 pytest.importorskip("pyarrow", reason="needs the extra shares")
 
+from quorate.cli.jobs.table_questions import ask_for_options, describe_choices
+from quorate.cli.terminal import confirmation
 from quorate.errors import BadTable
 from quorate.tables import table
 from quorate.tables.doubts import UnclearTable
@@ -99,3 +102,48 @@ def test_a_name_that_occurs_twice_may_mean_a_later_header(add: Add) -> None:
     with pytest.raises(BadTable, match=r"two columns named .*--header-row 4"):
         add(lines, header_row=1)
     assert add(lines, header_row=4) == 3
+
+
+def write_ledger(first: str, second: str, funds: int = 4) -> tuple[list[str], int]:
+    """Return the lines and the sum of a table in which, fund by fund, the rows of two labels balance."""
+    draw = Random(1)
+    lines = ["fund,kind,v"]
+    for fund in range(funds):
+        costs = [draw.randrange(10_000, 90_000) for _ in range(7)]
+        part = draw.randrange(20_000, 60_000)
+        lines += [f"f{fund}x,{first},{amount}" for amount in (part, sum(costs) - part)]
+        lines += [f"f{fund}x,{second},{amount}" for amount in costs]
+    return lines, sum(int(line.split(",")[2]) for line in lines[1:])
+
+
+@pytest.mark.parametrize(("first", "second", "funds"), [("Revenue", "Expense", 4), ("Soll", "Haben", 1)])
+def test_the_sides_of_a_ledger_do_not_contain_each_other(add: Add, first: str, second: str, funds: int) -> None:
+    lines, whole = write_ledger(first, second, funds)
+    assert add(lines) == add([*lines, f"Total,,{whole}"]) == whole
+    assert follow_choices(add, write_ledger(first, "detail", funds)[0])[:2] == [whole, whole // 2]
+
+
+def test_the_totals_of_both_sides_are_not_summed(add: Add) -> None:
+    lines, whole = write_ledger("Revenue", "Expense")
+    assert whole in follow_choices(add, [*lines, f"city,Revenue,{whole // 2}", f"city,Expense,{whole // 2}"])
+
+
+def test_the_highest_account_number_makes_no_total(add: Add) -> None:
+    draw = Random(2)
+    accounts = [f"item {at}x,{4000 + 7 * at}" for at in range(70)]
+    accounts.insert(30, "Amount set against the last approved project total,9105")
+    rows = [(account, draw.randrange(100, 9000)) for account in accounts * 4]
+    assert add(["name,code,v", *(f"{account},{v}" for account, v in rows)]) == sum(v for _, v in rows)
+
+
+def test_a_question_about_many_rows_fits_on_ten_lines(add: Add, monkeypatch: pytest.MonkeyPatch) -> None:
+    lines = ["kind,v", *(f"Fruit,{900 + at * at % 97}\nof which pears,{at}" for at in range(300))]
+    with pytest.raises(UnclearTable) as stop:
+        add(lines)
+    assert add(lines, **describe_choices(stop.value)["choices"][1]["options"]) == sum(range(300))
+    assert stop.value.fix.startswith("pass --totals keep to count every row, or --json")
+    assert len(str(stop.value)) < 780
+    shown: list[str] = []
+    monkeypatch.setattr(confirmation, "choose", lambda question, answers: shown.extend([question, *answers]))
+    ask_for_options(stop.value, [])
+    assert 3 <= len(shown) <= sum(len(line) // 80 + 1 for line in shown) < 10

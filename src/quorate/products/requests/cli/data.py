@@ -17,7 +17,7 @@ from quorate.products.requests.client.publishing import publish_draft
 from quorate.products.requests.client.table_cells import require_reader
 
 EXAMPLE = "quorate data describe visits.csv\nquorate data publish visits.toml --out clinic/"
-_WARNINGS_MAX = 8
+_WARNINGS_MAX = 7
 
 describe_app = App(name="describe", help_epilogue=epilogue(EXAMPLE, errors.BadTable, errors.BadText, errors.NameTaken))
 publish_app = App(
@@ -83,11 +83,16 @@ def describe(
     if schema and (unparsed or len(schema) != len(files)):
         fix = "pass one --schema for each file, and omit --unparsed"
         raise errors.InvalidField("the schemas do not match the files", field="schema", fix=fix)
-    tables = [describing.describe_file(file, out, options, is_unparsed=unparsed) for file in files]
-    for at, path in enumerate(schema or ()):
-        tables[at] = table_schema.import_schema(path, tables[at], files[at])
+    tables = []
+    warnings: list[str] = []
+    for at, file in enumerate(files):
+        mark = table_schema.read_decimal_mark(schema[at]) if schema else ""
+        table = describing.describe_file(
+            file, out, options, is_unparsed=unparsed, schema_mark=mark, warn=warnings.append
+        )
+        tables.append(table_schema.import_schema(schema[at], table, file) if schema else table)
     replace_file(out, describing.format_draft(describing.derive_name(out), tables).encode())
-    warnings = [doubt for table in tables for doubt in describing.list_doubts(table)]
+    warnings += [doubt for table in tables for doubt in describing.list_doubts(table)]
     if output.json:
         render.say_json({"path": str(out), "tables": tables, "warnings": warnings})
         return 0

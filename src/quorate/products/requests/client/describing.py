@@ -1,6 +1,7 @@
 """Writes the TOML file that an owner edits. It has the layout, names and types of real files, and none of their values.
 
-Markers of missing values, spellings of booleans and formats of dates are only ever chosen from the lists in this file.
+The table reader in `tables/` finds dialect, header and decimal mark. Markers of missing values, spellings of booleans
+and formats are only ever chosen from its lists and those in this file.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ import codecs
 import json
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -21,17 +22,28 @@ from quorate.bundle.large_folder import stamp_file
 from quorate.errors import BadTable
 from quorate.products.requests.client.mock_files import parse_arrow_type
 from quorate.products.requests.client.table_cells import TYPE_MARK, parse_cell, read_columns, read_sample, read_start
-from quorate.products.requests.rules.description import Column, ColumnType, DraftTable, Layout, ReleaseRules
-from quorate.tables.csv_source import split_text
-from quorate.tables.dialect import NO_SEPARATOR
+from quorate.products.requests.rules.description import (
+    GROUP_FORMATS,
+    Column,
+    ColumnType,
+    DraftTable,
+    Layout,
+    ReleaseRules,
+)
+from quorate.tables.csv_source import CsvSource, split_text
+from quorate.tables.dialect import NO_SEPARATOR, Dialect, sample_of
+from quorate.tables.doubts import Choice, UnclearTable
 from quorate.tables.encoding import DAMAGED, utf8_of
 from quorate.tables.file_kinds import PARQUET_START, WORKBOOK_STARTS
-from quorate.tables.header import header_of
+from quorate.tables.header import header_of, offer_header
 from quorate.tables.limits import require_text_within
 from quorate.tables.options import TEXT_OPTIONS, ReadingOptions
 from quorate.tables.parquet_source import ParquetSource
-from quorate.tables.spelling import Kind, kind_of
-from quorate.tables.workbook_source import convert_sheet
+from quorate.tables.source import rows_in_words
+from quorate.tables.spelling import Kind, kind_of, spelling_of
+from quorate.tables.text_column import column_with
+from quorate.tables.text_numbers import MARK_NAMES, find_decimal_mark, offer_mark
+from quorate.tables.workbook_source import WorkbookSource, convert_sheet
 
 EMPTY_SHARE = 0.05
 """Stands for any share of missing values, because the real one is a statistic of the data."""
@@ -94,7 +106,7 @@ _INTRODUCTION = """\
 #   range = [18, 99]          the lowest and highest number or date
 #   places = 1                the decimal places of a number
 #   categories = ["f", "m"]   all possible values; the mock has each of them
-#   format = "%d.%m.%Y"       how a date is written
+#   format = "%d.%m.%Y"       how a date is written; "#,###" for a number with groups of digits
 #   missing = ["", "NA"]      the texts that stand for a missing value
 #   empty = 0.05              the share of missing values in the mock
 #   unique = true             no value occurs twice
@@ -104,8 +116,19 @@ _INTRODUCTION = """\
 """
 
 
-def describe_file(file: Path, out: Path, options: ReadingOptions, *, is_unparsed: bool = False) -> DraftTable:
-    """Return the layout and the columns of `file`, for the TOML file `out`. Raises BadTable where it would guess."""
+def describe_file(
+    file: Path,
+    out: Path,
+    options: ReadingOptions,
+    *,
+    is_unparsed: bool = False,
+    schema_mark: str = "",
+    warn: Callable[[str], None] = lambda _: None,
+) -> DraftTable:
+    """Return the layout and the columns of `file`, for the TOML file `out`. Raises BadTable where it would guess.
+
+    `schema_mark` is the decimal mark if the cells do not decide it. `warn` gets what only the owner may see.
+    """
     stamped = stamp_file(file)
     is_local = not file.is_absolute() and ".." not in file.parts
     table = DraftTable(
@@ -119,22 +142,22 @@ def describe_file(file: Path, out: Path, options: ReadingOptions, *, is_unparsed
         return table
     content = read_sample(stamped, is_csv=not read_start(stamped, 4).startswith((PARQUET_START, *WORKBOOK_STARTS)))
     if content.startswith(PARQUET_START) and b"\0" in content:
-        options.refuse("a Parquet file", *TEXT_OPTIONS, "decimal")
+        options.refuse("a Parquet file", *TEXT_OPTIONS)
         return _describe_parquet(content, table)
     layout = _find_layout(content, file.name, options)
     names, cells = read_columns(content, layout, file.name)
     if not cells[0]:
         raise BadTable("the table has no rows", field=file.name, fix="add at least one row")
-    marks: Any = [options.decimal] if options.decimal else ".," if layout.separator[0] != "," else "."
-    layouts = [replace(layout, decimal=mark) for mark in marks]
-    readings = [(one, [_infer_column(*pair, one) for pair in zip(names, cells, strict=True)]) for one in layouts]
-    fitting = [reading for reading in readings if any(column.type == "number" for column in reading[1])]
-    if len(fitting) > 1 and fitting[0][1] != fitting[1][1]:
-        said = "some columns have a decimal point, and others a decimal comma"
-        raise BadTable(said, field=file.name, fix="pass --decimal . or --decimal ,")
-    layout, columns = (fitting or readings)[0]
+    if layout.format == "csv":
+        mark: Any = options.decimal or _choose_mark(
+            zip(names, cells, strict=True), layout, file.name, schema_mark, warn
+        )
+        layout = replace(layout, decimal=mark)
+    columns = [_infer_column(*pair, layout) for pair in zip(names, cells, strict=True)]
     if options.header_row is None:
         _require_evident_header(columns, cells, layout, file.name)
+    for remark in _list_other_rows(content, layout, file.name, options):
+        warn(f"{table.name}: {remark}; scripts will meet such rows, but the mock has none")
     return replace(table, layout=layout, columns=tuple(columns))
 
 
@@ -149,7 +172,7 @@ def list_doubts(table: DraftTable) -> Iterator[str]:
         if column.note == _DAY_FIRST:
             yield f"{table.name}.{column.name}: day and month could be swapped; check its format, and remove its note"
         if column.note == _NEARLY_NUMBERS:
-            yield f"{table.name}.{column.name}: {_NEARLY_NUMBERS}; look for totals, notes, units or digit groups"
+            yield f"{table.name}.{column.name}: {_NEARLY_NUMBERS}; look for totals, notes, units or mixed decimal marks"
 
 
 def format_draft(name: str, tables: Sequence[DraftTable]) -> str:
@@ -180,13 +203,13 @@ def _format_keys(values: dict[str, Any]) -> list[str]:
 
 def _find_layout(content: bytes, name: str, options: ReadingOptions) -> Layout:
     if content.startswith(WORKBOOK_STARTS):
-        options.refuse("a workbook", "separator", "encoding", "quotes", "decimal")
+        options.refuse("a workbook", "separator", "encoding", "quotes")
         if b"xl/workbook.xml" not in content:
             raise BadTable("the file is not an xlsx workbook", field=name, fix=f"save it as xlsx, or {_OWN_MOCK}")
         sheet, sheets, text = convert_sheet(content, name, options.sheet)
         if not sheet or (len(sheets) > 1 and not options.sheet):
             said = f"the workbook has the sheets {', '.join(map(repr, sheets))[:200]}"
-            raise BadTable(said, field=name, fix="choose one with --sheet; the mock will have only its rows")
+            raise UnclearTable(said, field=name, choices=[Choice({"sheet": one}, "describe it") for one in sheets])
         layout = Layout("excel", sheet=sheet, sheet_number=sheets.index(sheet) + 1)
         grid, _ = split_text(text, name, ReadingOptions(separator="\t", quotes="enclose", header_row=0))
     else:
@@ -200,7 +223,9 @@ def _find_layout(content: bytes, name: str, options: ReadingOptions) -> Layout:
         grid, separator = split_text(text, name, options)
         if separator == NO_SEPARATOR:
             separator = ";" if b"," in text else ","
-        if separator in ",;" and text.count(f"{separator} ".encode()) == text.count(separator.encode()) > 0:
+        is_padded = text.count(f"{separator} ".encode()) == text.count(separator.encode()) > 0
+        dialect = Dialect(separator, options.quotes != "text")
+        if separator != " " and ((is_padded and separator in ",;") or dialect.has_padded_quotes(sample_of(text, None))):
             separator += " "
         line_end: Any = (re.findall("\r\n|\r|\n", text[: 1 << 20].decode(errors="ignore")) or ["\n"])[0]
         layout = Layout(
@@ -220,13 +245,73 @@ def _find_layout(content: bytes, name: str, options: ReadingOptions) -> Layout:
     return replace(layout, header=bool(header.rows), preamble=tuple(preamble), row_names=has_row_names)
 
 
+def _choose_mark(
+    columns: Iterable[tuple[str, list[str]]], layout: Layout, name: str, schema_mark: str, warn: Callable[[str], None]
+) -> str:
+    """Return the decimal mark that the table reader finds. A script reads all columns with the same one."""
+    has_commas = layout.separator[0] == ","
+    marks = set()
+    doubts = []
+    for title, cells in columns:
+        types = (_infer_column(title, cells, replace(layout, decimal=one)).type for one in ".,")
+        if not re.search(r"[.,]\d|\d[.,]", "\n".join(cells)) or {"integer", "number"}.isdisjoint(types):
+            continue
+        mark, doubt = find_decimal_mark(column_with(cells), lambda: has_commas)
+        if doubt:
+            doubts.append(doubt.refusal(f"data row {doubt.at + 1} of {name}, column {title}"))
+        else:
+            marks.add(mark)
+    # Between commas, "1,3" beside 2.5 is rather a list of answers. It becomes text, with a warning.
+    if len(marks) > 1 and not has_commas:
+        said = "some columns have a decimal point, and others a decimal comma"
+        raise UnclearTable(said, field=name, choices=[offer_mark("."), offer_mark(",")])
+    if doubts and not (marks or schema_mark):
+        raise doubts[0]
+    mark = "." if "." in marks else next(iter(marks), schema_mark if doubts else ".")
+    if mark == "," and has_commas:
+        warn(f'{name}: cells like "1,5" are read with a decimal comma; if they are lists, describe it with --decimal .')
+    for unclear in doubts if marks else ():
+        warn(f"{unclear.field}: {unclear.message}; it is read with a {MARK_NAMES[mark]}, like the other columns")
+    return mark
+
+
+def _list_other_rows(content: bytes, layout: Layout, name: str, options: ReadingOptions) -> list[str]:
+    """Return remarks on the rows below the header that the table reader does not take for data."""
+    try:
+        source = (CsvSource if layout.format == "csv" else WorkbookSource)(content, name, options)
+    except UnclearTable as doubt:
+        return [f"in {doubt.field}, {doubt.message}"]
+    found = list(source.skipped)
+    if len(source.rows) and (totals := source.totals([]).sure):
+        found.append(f"totals in {rows_in_words([source.rows[at] for at in totals])}")
+    return [f"the file has {rows}" for rows in found]
+
+
+def _find_markers(cells: set[str]) -> tuple[str, ...]:
+    """Return the texts that mean a missing value. Among numbers, these include all that the table reader knows."""
+    usual = [marker for marker in _MARKERS if marker in cells]
+    rest = cells.difference(usual)
+    gaps = []
+    for cell in rest:
+        kind = kind_of(cell)
+        # A single letter can be a value, like the chromosome X.
+        if kind is Kind.TEXT or (len(cell.strip()) == 1 and cell.strip().isalpha()):
+            return tuple(usual)
+        if kind is not Kind.NUMBER:
+            gaps.append(cell)
+    return (*usual, *sorted(gaps)) if 2 * len(gaps) < len(rest) else tuple(usual)
+
+
 def _infer_column(name: str, marked: list[str], layout: Layout) -> Column:
     distinct = set(marked)
-    missing = tuple(marker for marker in _MARKERS if marker in distinct)
+    missing = _find_markers(distinct)
     distinct -= set(missing)
     cells = {cell.removesuffix(TYPE_MARK) for cell in distinct}
     plain = Column(name, "text", missing=missing or ("",), empty=(EMPTY_SHARE if cells else 1.0) if missing else 0.0)
     candidates = [replace(plain, type="integer"), replace(plain, type="number")]
+    if layout.format == "csv":
+        forms = [form for form in GROUP_FORMATS if form[1] != layout.decimal]
+        candidates += [replace(column, format=form) for column in candidates for form in forms]
     # R reads T and F as booleans, but a column with only one of them is more likely to be text.
     spellings = (*_BOOLEANS, ("F", "T")) if len(cells) == 2 else _BOOLEANS
     candidates += [replace(plain, type="boolean", categories=pair) for pair in spellings]
@@ -246,6 +331,8 @@ def _fits(cells: set[str], column: Column, layout: Layout) -> bool:
     with suppress(ValueError):
         for cell in cells:
             parse_cell(cell, column, layout)
+            if column.group_sign and not ((spelling := spelling_of(cell)) and layout.decimal in spelling.marks):
+                return False
         return True
     return False
 
@@ -256,8 +343,8 @@ def _require_evident_header(columns: list[Column], cells: list[list[str]], layou
     fits = [_fits({column.name}, column, layout) for column, _ in named if column.type != "text"]
     if not fits or any(fits) or any(column.name in own for column, own in named):
         row = len(layout.preamble) + 1
-        fix = f"pass --header-row {row} if it names the columns, or --header-row 0 if the file has no header"
-        raise BadTable(f"row {row} could be either a header or data", field=name, fix=fix)
+        choices = [offer_header(row, "publish its cells as the names of columns"), offer_header(0, "read it as data")]
+        raise UnclearTable(f"row {row} could be either a header or data", field=name, choices=choices)
 
 
 def _describe_parquet(content: bytes, table: DraftTable) -> DraftTable:

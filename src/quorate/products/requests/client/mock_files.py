@@ -54,9 +54,9 @@ def _spell_value(value: Any, column: Column, layout: Layout) -> str:
         return value.strftime(column.format or "%Y-%m-%d")
     if isinstance(value, float):
         # Even a whole number has a decimal mark, so that readers do not take the column for integers.
-        text = f"{value:.{column.places}f}" if column.places and not column.categories else repr(value)
-        return text.replace(".", layout.decimal)
-    return str(value)
+        text = f"{value:_.{column.places}f}" if column.places and not column.categories else f"{value:_}"
+        return text.replace(".", layout.decimal).replace("_", column.group_sign)
+    return f"{value:_}".replace("_", column.group_sign) if isinstance(value, int) else str(value)
 
 
 def _write_csv(table: DraftTable, columns: list[list[Any]]) -> bytes:

@@ -99,6 +99,7 @@ def _list_values(column: Column, rows: int) -> tuple[int, Callable[[int], Any]]:
         step = timedelta(seconds=1) if has_time else timedelta(days=1)
         return (last - first) // step + 1, lambda at: (first + at * step).replace(tzinfo=UTC)
     places = 0 if column.type == "integer" else 2 if column.places is None else column.places
-    ends = [Decimal(str(end)).scaleb(places) for end in column.range or ((1, rows) if is_distinct else (0, 100))]
+    top = 10_000 if column.group_sign else 100  # a script must meet the groups in the mock too
+    ends = [Decimal(str(end)).scaleb(places) for end in column.range or ((1, rows) if is_distinct else (0, top))]
     low, high = math.ceil(ends[0]), math.floor(ends[1])
     return min(high - low + 1, 2**62), lambda at: low + at if column.type == "integer" else (low + at) / 10**places

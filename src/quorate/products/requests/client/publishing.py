@@ -72,6 +72,7 @@ def publish_draft(path: Path, out: Path) -> Publication:
         if table.columns and len(content) < reals[table.path].size_bytes:
             partial.append(table.name)
     warnings = [f"{name}: the file is large, so only its first rows were compared" for name in partial]
+    warnings += _list_omissions(draft)
     warnings += _list_misfits(draft, cells)
     mocks: dict[str, bytes] = {}
     for table in draft.tables:
@@ -112,6 +113,24 @@ def _require_safe_directory(out: Path, draft: Draft, private: list[Path]) -> Non
             raise PolicyRefused(f"{out} contains another description, {earlier.name}", field="out", fix=fix)
     elif any(file.name != f"{DESCRIPTION_FILE}.new" for file in out.glob("*")):
         raise PolicyRefused(f"{out} contains other files", field="out", fix=fix)
+
+
+def _list_omissions(draft: Draft) -> list[str]:
+    """Return a warning for each table whose drawn mock will mislead, because its owner has not completed it."""
+    warnings = []
+    for table in (table for table in draft.tables if not table.mock):
+        columns = [column for column in table.columns if column.type != "boolean" and column.empty < 1]
+        bare = [one for one in columns if not (one.range or one.categories or one.key or one.identifying or one.unique)]
+        unbounded = [column.name for column in bare if column.type != "text"]
+        if bare and bare == columns:
+            warnings.append(
+                f"{table.name}: the description {draft.name!r} seems unedited, so the mock has arbitrary values, and "
+                "no column is identifying; add ranges and categories, mark identifying columns, and publish again"
+            )
+        elif unbounded:
+            names = ", ".join(unbounded[:3]) + (f" and {len(unbounded) - 3:,} more" if unbounded[3:] else "")
+            warnings.append(f"{table.name}: the mock has arbitrary values in {names}; add a range or categories")
+    return warnings
 
 
 def _list_misfits(draft: Draft, cells: Mapping[str, Cells]) -> list[str]:

@@ -1,6 +1,7 @@
 """Reads the cells of a file exactly as its layout says, and compares them with its description.
 
-Unlike the table reader, which finds the layout, this skips no notes or totals, because a script would meet them too.
+Nothing is guessed here, so a published description keeps its meaning when the guesses of `tables/` improve. Notes and
+totals are not skipped, and a cell with a currency is no number, because a script would meet them in the same way.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from typing import Any
 
 from quorate.bundle.large_folder import StampedFile
 from quorate.errors import BadTable, MissingExtra
+from quorate.files.csv_rows import split_rows
 from quorate.files.file_formatting import plural
 from quorate.files.zip_archives import BLOCK_BYTES
 from quorate.model.units import MIB
@@ -26,7 +28,7 @@ from quorate.products.requests.rules.description import Column, Layout, TableFor
 SAMPLE_BYTES_MAX = 32 * MIB
 TYPE_MARK = "\x1f"
 _INTEGER = re.compile(r"[-+]?[0-9]{1,19}")
-_NUMBER = re.compile(r"[-+]?(([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?|[Ii]nf)")
+_NUMBER = re.compile(r"[-+]?(([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][-+]?[0-9]+)?|[Ii]nf)")
 Cells = list[list[str]]
 
 
@@ -79,14 +81,18 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
         source = ParquetSource(content, name)
         indexes = range(len(source.names))
         return source.names, [_spell_cells(source.cells(at)) if source.rows else [] for at in indexes]
+    rows = []
+    number = 0
     try:
-        records = enumerate(_split_rows(content, layout, name), 1)
-        rows = [
-            (number, row) for number, row in islice(records, len(layout.preamble), None) if not _is_blank(row, layout)
-        ]
-    except (csv.Error, UnicodeError, LookupError) as fault:
+        for number, row in enumerate(_split_rows(content, layout, name), 1):
+            if number > len(layout.preamble) and not _is_blank(row, layout):
+                rows.append((number, row))
+    except csv.Error as fault:
+        fix = "close each quoted cell and double the quotation marks inside it, or describe the file with --quotes text"
+        raise BadTable(f"the row is not valid CSV: {fault}", field=f"row {number + 1} of {name}", fix=fix) from None
+    except (UnicodeError, LookupError) as fault:
         said = f"the file is not CSV in the encoding {layout.encoding}: {fault}"
-        raise BadTable(said, field=name, fix="check the encoding, the separator and the quotation marks") from None
+        raise BadTable(said, field=name, fix="check the encoding") from None
     if not rows:
         raise BadTable("the table is empty", field=name, fix="add a header and at least one row")
     if layout.header:
@@ -96,7 +102,8 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
     for number, row in rows:
         if len(row) > len(names):
             said = f"the row has {len(row)} cells, but the table has {plural(len(names), 'column')}"
-            raise BadTable(said, field=f"row {number} of {name}", fix="check the separator and the header row")
+            fix = "check the separator and the header row; else add names to the header, or quote cells with separators"
+            raise BadTable(said, field=f"row {number} of {name}", fix=fix)
     return names, [[row[at] if at < len(row) else "" for _, row in rows] for at in range(len(names))]
 
 
@@ -111,6 +118,8 @@ def parse_cell(cell: str, column: Column, layout: Layout) -> Any:
         return parse_bound(column, text)
     if column.type == "boolean":
         return bool(list(map(str, column.categories or ("False", "True"))).index(text))
+    if group := column.group_sign:
+        text = re.sub(rf"(?<=\d){re.escape(group)}(?=\d\d[\d{re.escape(group)}])", "", text)
     if layout.decimal == ",":
         text = text.translate(str.maketrans(",.", ".,"))
     if not (_INTEGER if column.type == "integer" else _NUMBER).fullmatch(text):
@@ -163,7 +172,7 @@ def _has_narrower_type(cells: list[str], column: Column, layout: Layout) -> bool
     """Return whether a script would read integers or numbers where the mock has fractions or text."""
     if not cells or column.type not in ("number", "text") or (column.type == "text" and column.categories):
         return False
-    narrower = Column(column.name, "integer" if column.type == "number" else "number")
+    narrower = Column(column.name, "integer" if column.type == "number" else "number", format=column.format)
     return None not in parse_values(cells, narrower, layout).values()
 
 
@@ -193,14 +202,16 @@ def _split_rows(content: bytes, layout: Layout, name: str) -> Iterator[list[str]
         sheet, _, converted = convert_sheet(content, name, layout.sheet or str(layout.sheet_number), TYPE_MARK)
         if not sheet:
             raise BadTable(f"the workbook has no sheet {layout.sheet!r}", field=name, fix="correct the sheet's name")
-        return csv.reader(io.StringIO(converted.decode(), newline=""), delimiter="\t")
-    lines: Iterator[str] = io.StringIO(content.decode(layout.encoding), newline="")
-    return csv.reader(
-        map(str.strip, lines) if layout.separator == " " else lines,
-        delimiter=layout.separator[0],
-        skipinitialspace=layout.separator.endswith(" "),
-        quoting=csv.QUOTE_NONE if layout.quotes == "text" else csv.QUOTE_MINIMAL,
-        strict=True,
+        return split_rows(converted.decode(), "\t")
+    text = content.decode(layout.encoding)
+    if layout.separator == " ":
+        text = "\n".join(map(str.strip, io.StringIO(text, newline="")))
+    return split_rows(
+        text,
+        layout.separator[0],
+        has_quotes=layout.quotes != "text",
+        skips_spaces=layout.separator.endswith(" "),
+        is_strict=True,
     )
 
 

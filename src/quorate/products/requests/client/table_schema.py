@@ -33,8 +33,7 @@ def import_schema(path: Path, table: DraftTable, file: Path) -> DraftTable:
 
     The real `file` only decides which of the schema's spellings of booleans and missing values the mock uses.
     """
-    text = read_text(path, "schema", DRAFT_BYTES_MAX)
-    schema = read_json(text.encode(), str(path), bytes_max=DRAFT_BYTES_MAX)
+    schema = _read_schema(path)
     cells = read_cells(read_sample(stamp_file(file), is_csv=table.layout.format == "csv"), table)
     try:
         return _convert_schema(schema, table, cells)
@@ -44,6 +43,19 @@ def import_schema(path: Path, table: DraftTable, file: Path) -> DraftTable:
         said = f"the property {fault} is missing" if isinstance(fault, KeyError) else str(fault)[:200]
         fix = "pass a Frictionless Table Schema of this file"
         raise BadText(f"the schema cannot be used: {said}", field=str(path), fix=fix) from None
+
+
+def read_decimal_mark(path: Path) -> str:
+    """Return the decimal mark of the schema's numbers, or an empty string if they do not have exactly one."""
+    try:
+        marks = {one.get("decimalChar", ".") for one in _read_schema(path)["fields"] if one.get("type") == "number"}
+    except (AttributeError, LookupError, TypeError):
+        return ""  # `import_schema` reports the fault
+    return next((mark for mark in ".," if marks == {mark}), "")
+
+
+def _read_schema(path: Path) -> Any:
+    return read_json(read_text(path, "schema", DRAFT_BYTES_MAX).encode(), str(path), bytes_max=DRAFT_BYTES_MAX)
 
 
 def _convert_schema(schema: Any, table: DraftTable, cells: Cells) -> DraftTable:
@@ -96,7 +108,7 @@ def _convert_field(field: Any, found: Column, cells: set[str], layout: Layout) -
         "empty": EMPTY_SHARE if missing and not limits.get("required") else 0.0,
         "unique": limits.get("unique", False),
         "categories": _list_values(limits.get("enum", field.get("categories", []))),
-        "format": "",
+        "format": found.format if found.group_sign and kind in ("integer", "number") else "",
         "note": field.get("description", field.get("title", "")),
     }
     if kind == "any":

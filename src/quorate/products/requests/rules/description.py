@@ -20,6 +20,7 @@ DESCRIPTION_TYPE = "application/vnd.quorate.description+json"
 DESCRIPTION_FILE = "description.json"
 DRAFT_BYTES_MAX = MIB // 2
 MOCK_CELLS_MAX = 5_000_000
+GROUP_FORMATS = tuple(f"#{sign}###" for sign in ",.'’ \xa0\u202f\u2009")
 
 Name: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A\w[\w-]{0,63}\Z")]
 Positive: TypeAlias = Annotated[int, msgspec.Meta(ge=1)]
@@ -36,7 +37,7 @@ class Column(Document, frozen=True, omit_defaults=True):
     places: Annotated[int, msgspec.Meta(ge=0, le=15)] | None = None
     categories: tuple[Value, ...] = ()
     format: str = ""
-    """How a date is written, in the notation of strftime."""
+    """How a date is written, in the notation of strftime; or how digits are grouped, such as `#,###`."""
     missing: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)] = ("",)
     """The texts that stand for a missing value."""
     empty: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
@@ -50,6 +51,11 @@ class Column(Document, frozen=True, omit_defaults=True):
     pandas: str = ""
     """The dtype that a Parquet file tells pandas to use."""
     note: str = ""
+
+    @property
+    def group_sign(self) -> str:
+        """The sign between the groups of a number's digits, or an empty string."""
+        return self.format[1] if self.type in ("integer", "number") and self.format in GROUP_FORMATS else ""
 
 
 class Layout(Document, frozen=True, omit_defaults=True):
@@ -152,7 +158,7 @@ def parse_draft(data: bytes, name: str) -> Draft:
         for listed in set(table.primary_key) - {column.name for column in table.columns}:
             raise BadText(f"the table {table.name} has no column {listed!r}", field=name, fix="correct the name")
         for column in table.columns:
-            if fault := _find_fault(column, draft.tables):
+            if fault := _find_fault(column, table.layout, draft.tables):
                 raise BadText(fault, field=f"{name}: {table.name}.{column.name}", fix="correct the column")
     return draft
 
@@ -182,7 +188,7 @@ def _require_consistent(tables: Sequence[TableForm], checkers: Sequence[str], th
         raise BadText("the threshold exceeds the number of checkers", field=name, fix="list more checkers")
 
 
-def _find_fault(column: Column, tables: Sequence[TableForm]) -> str:
+def _find_fault(column: Column, layout: Layout, tables: Sequence[TableForm]) -> str:
     """Return what is contradictory about a column, or an empty string."""
     try:
         ends = [parse_bound(column, end) for end in column.range or ()]
@@ -196,7 +202,9 @@ def _find_fault(column: Column, tables: Sequence[TableForm]) -> str:
         "only one of range, categories and key can be given": sum(map(bool, (ends, column.categories, column.key))) > 1,
         "only a number has places": column.places is not None and column.type != "number",
         "the range is too wide": any(isinstance(end, int | float) and abs(end) > 10**18 for end in ends),
-        "only a date has a format": column.format and column.type != "date",
+        "only a date has a format, or a number one like #,###": column.format
+        and not (column.type == "date" or column.group_sign),
+        "the format groups digits with the decimal mark": column.group_sign == layout.decimal,
         f"a category does not fit the type {column.type}": not all(isinstance(one, kinds) for one in column.categories),
         "a boolean has two categories, for false and true": column.type == "boolean"
         and len(column.categories) not in (0, 2),
