@@ -163,10 +163,12 @@ def split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, s
 def _has_row_names(sample: str, separator: str) -> bool:
     """Return whether each row begins with a quoted name that has no cell in the header, as R writes it.
 
-    Files with commas are excluded, because a further comma may be a decimal mark.
+    A file with commas is excluded if the further comma of each row may be a decimal mark.
     """
     lines = sample.splitlines()
-    if separator == "," or len(lines) < 3 or not all(line.startswith('"') and line[-1] != separator for line in lines):
+    if separator == "," and all(re.search(r"\d,\d", line) for line in lines[1:]):
+        return False
+    if len(lines) < 3 or not all(line.startswith('"') and line[-1] != separator for line in lines):
         return False
     counts = [re.sub('"[^"]*"', "", line).count(separator) for line in lines]
     return counts[0] > 0 and set(counts[1:]) == {counts[0] + 1}

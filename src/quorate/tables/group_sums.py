@@ -39,7 +39,10 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
     for values, unit, inside in _candidates(sums, rows, keys, has_number):
         own = values[inside].sum()
         others = values[~inside].sum()
-        if own <= 0 or others < own / 2 or is_ledger_side(keys, rows[inside], rows):
+        if own <= 0 or others < own / 2:
+            continue
+        # If one side of a ledger is a multiple of the other, it may well have subtotals.
+        if abs(others - own) <= UNMATCHED_MAX * own and is_ledger_side(keys, rows[inside], rows):
             continue
         # 100 + 200 = 300 is as likely as 1 + 2 = 3.
         step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))

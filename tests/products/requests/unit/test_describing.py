@@ -75,6 +75,7 @@ def require_same_types(read: Any, name: str, **call: Any) -> None:
         (TEXT.partition("\n")[2], ["--header-row", "0"], {"header": None}),
         ("Export for Quill\n\n" + TEXT, [], {"skiprows": 2}),
         ('"a" "b"\n"1" 7311 "x y"\n"2" 7312 "z"\n', ["--separator", "space"], {"sep": " "}),
+        ('"k","v"\n"1","x",4.5\n"2","y",6\n', [], {}),
         ("k;v\na;4,5\nb;2.048,75\n", [], {"sep": ";", "decimal": ",", "thousands": "."}),
         ('k,v\na,"2,048.75"\nb,3.5\n', [], {}),
         ("k;v\na;2'048\nb;35\n", [], {"sep": ";", "thousands": "'"}),

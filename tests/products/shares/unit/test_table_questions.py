@@ -147,3 +147,9 @@ def test_a_question_about_many_rows_fits_on_ten_lines(add: Add, monkeypatch: pyt
     monkeypatch.setattr(confirmation, "choose", lambda question, answers: shown.extend([question, *answers]))
     ask_for_options(stop.value, [])
     assert 3 <= len(shown) <= sum(len(line) // 80 + 1 for line in shown) < 10
+
+
+def test_a_side_that_is_listed_twice_is_not_summed(add: Add) -> None:
+    lines, _ = write_ledger("Revenue", "Expense")
+    with pytest.raises(UnclearTable, match="subtotals"):
+        add([*lines, *(line for line in lines if "Expense" in line)])

@@ -88,7 +88,10 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
             if number > len(layout.preamble) and not _is_blank(row, layout):
                 rows.append((number, row))
     except csv.Error as fault:
-        fix = "close each quoted cell and double the quotation marks inside it, or describe the file with --quotes text"
+        fix = (
+            "close each quoted cell and double the quotation marks inside it; or, if no cell contains the separator, "
+            "describe the file with --quotes text"
+        )
         raise BadTable(f"the row is not valid CSV: {fault}", field=f"row {number + 1} of {name}", fix=fix) from None
     except (UnicodeError, LookupError) as fault:
         said = f"the file is not CSV in the encoding {layout.encoding}: {fault}"
