@@ -24,7 +24,9 @@ from quorate.tables.dialect import Dialect, dialect_of, sample_of
 from quorate.tables.options import ReadingOptions
 
 Kind = Literal["table", "json", "text", "png", "jpeg", "notebook", "other"]
-Rule = Literal["type", "size", "rows", "small-count", "identifying", "formula", "hidden"]
+Rule = Literal[
+    "type", "size", "rows", "small-count", "small-group", "revealed", "extreme", "identifying", "formula", "hidden"
+]
 
 PARSED_BYTES_MAX = 4_000_000
 PARSED_CELLS_MAX = 250_000
