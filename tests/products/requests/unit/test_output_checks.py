@@ -4,8 +4,9 @@ import pytest
 
 from quorate.bundle.format import sha256_of
 from quorate.products.requests.client import output_checks
-from quorate.products.requests.client.output_checks import check_output, find_formulas, read_identifying_values
+from quorate.products.requests.client.output_checks import check_output, find_formulas
 from quorate.products.requests.client.published import OwnDescription
+from quorate.products.requests.client.real_tables import read_real_tables
 from quorate.products.requests.rules.description import Column, Description, Layout, ReleaseRules, Table
 
 PNG = b"\x89PNG\r\n\x1a\n" + bytes(20) + b"IEND\xaeB`\x82"
@@ -161,6 +162,6 @@ def test_identifying_values_come_from_the_marked_columns_of_the_signed_file(tmp_
     table = Table(name="t", path="t.csv", layout=Layout("csv"), columns=columns, mock_sha256=digest, real_sha256=digest)
     description = Description("owner", "t", 1, (table,), ("owner",), 1, ReleaseRules())
     own = OwnDescription(description, None, {"t.csv": str(tmp_path / "t.csv")}, {"t.csv": "01"})
-    assert read_identifying_values(own) == {"Ada"}
+    assert read_real_tables(own)[0] == {"Ada"}
     (tmp_path / "t.csv").write_bytes(b"name,ward\nBo,east\n")
-    assert read_identifying_values(own) is None
+    assert read_real_tables(own) == (None, None)

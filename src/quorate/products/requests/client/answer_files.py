@@ -12,7 +12,7 @@ from typing import NamedTuple
 from quorate.bundle.format import GIT_ATTRIBUTES_TEXT, OUTPUTS, decode_document, sha256_of
 from quorate.errors import BadBundle
 from quorate.files.file_formatting import printable
-from quorate.products.requests.client.output_checks import OutputCheck, check_output
+from quorate.products.requests.client.output_checks import OutputCheck, check_outputs
 from quorate.products.requests.client.request_files import (
     BUNDLE_FOLDER,
     DESCRIPTIONS_FOLDER,
@@ -62,7 +62,7 @@ class OpenedAnswer(NamedTuple):
         description = self.decision.description
         values = None if any(column.identifying for table in description.tables for column in table.columns) else ()
         rules, code = description.rules, self.request.read_code()
-        return {name: check_output(name, content, rules, values, code) for name, content in self.outputs.items()}
+        return check_outputs(self.outputs, rules, values, code)
 
 
 def name_member(output: str) -> str:

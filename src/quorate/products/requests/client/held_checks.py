@@ -8,6 +8,7 @@ from quorate.errors import AboveCap
 from quorate.products.requests.client import output_checks
 from quorate.products.requests.client.held_runs import HeldRun
 from quorate.products.requests.client.published import find_published
+from quorate.products.requests.client.real_tables import read_real_tables
 from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME
 
 READ_BYTES_MAX = 64_000_000
@@ -36,12 +37,14 @@ def check_held(held: HeldRun) -> dict[str, output_checks.OutputCheck]:
     """Return the check of each output that could be released: those asked for, or the log of a failed run."""
     own = find_published(held.facts.description_sha256)
     rules = own.description.rules
-    values = output_checks.read_identifying_values(own)
-    readable, code = list_readable(held), held.request.read_code()
-    checks = {}
-    for name in [LOG_NAME] if held.facts.failure else held.request.request.asked:
-        if name in readable:
-            checks[name] = output_checks.check_output(name, held.read_output(name), rules, values, code)
-        elif name in held.outputs:
-            checks[name] = output_checks.check_unread(name, held.outputs[name].size_bytes, rules)
-    return checks
+    values, real = read_real_tables(own)
+    readable = list_readable(held)
+    names = [
+        name for name in ([LOG_NAME] if held.facts.failure else held.request.request.asked) if name in held.outputs
+    ]
+    contents = {name: held.read_output(name) for name in names if name in readable}
+    checks = output_checks.check_outputs(contents, rules, values, held.request.read_code(), real)
+    return {
+        name: checks.get(name) or output_checks.check_unread(name, held.outputs[name].size_bytes, rules)
+        for name in names
+    }

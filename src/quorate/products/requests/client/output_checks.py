@@ -5,20 +5,20 @@ from __future__ import annotations
 import csv
 import json
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain, islice
-from pathlib import Path, PurePosixPath
+from itertools import chain, groupby, islice
+from pathlib import PurePosixPath
 from typing import Literal, NamedTuple
 
 import msgspec
 
-from quorate.bundle.format import sha256_of
-from quorate.errors import QuorateError
 from quorate.products.requests.client.notebooks import Notebook, read_notebook
-from quorate.products.requests.client.published import OwnDescription, read_table_file
-from quorate.products.requests.client.small_counts import Cell, find_in_cells, find_in_grid, find_in_printed
-from quorate.products.requests.client.table_cells import read_cells
+from quorate.products.requests.client.output_cells import Cell, Lines, split_grid, split_printed
+from quorate.products.requests.client.output_tables import Budget, Finding, OutOfSteps, OutputTable
+from quorate.products.requests.client.personal_statistics import find_extremes, find_small_groups
+from quorate.products.requests.client.real_tables import RealTable
+from quorate.products.requests.client.revealed_counts import find_revealed
 from quorate.products.requests.rules.description import ReleaseRules
 from quorate.tables.dialect import Dialect, dialect_of, sample_of
 from quorate.tables.options import ReadingOptions
@@ -30,12 +30,23 @@ Rule = Literal[
 
 PARSED_BYTES_MAX = 4_000_000
 PARSED_CELLS_MAX = 250_000
+COMPARED_CELLS_MAX = 100_000
+STEPS_MAX = 8_000_000
+"""The work of comparing all outputs of one request. Each output may use half of what is left."""
 FLAGS_MAX = 1000
 """The number of flags that are kept for each rule."""
+_TOO_LARGE = "small groups, masked counts and extremes, because there is too much to compare"
 _PATH_CHARS_MAX = 300
 _VALUE_WORDS_MAX = 6
 _SAME_TYPES = {"": "txt", "log": "txt", "tsv": "csv", "jpg": "jpeg"}
-_NOUNS = {"small-count": "small count", "identifying": "identifying value", "formula": "spreadsheet formula"}
+_NOUNS = {
+    "small-count": "small count",
+    "small-group": "small-group statistic",
+    "revealed": "recoverable count",
+    "extreme": "extreme value",
+    "identifying": "identifying value",
+    "formula": "spreadsheet formula",
+}
 _WORD = re.compile(r"[^\W_]++(?:\.\d++)?")
 # A signed number, also with its interval, can neither call a function nor refer to a cell.
 _NUMBER_PARTS = re.compile(r"[\d.]++(?:e[-+]?\d++)?|(?:inf|nan?|to)\b|(?<!\d)\+|[-–±%*,;()\[\]\s]", re.I)
@@ -79,31 +90,54 @@ class OutputCheck(msgspec.Struct, frozen=True):
         return "; ".join(filter(None, [*parts, self.not_checked])) or "nothing flagged"
 
 
+_Checked = tuple[OutputCheck, list[OutputTable]]
+
+
 class _Parsed(NamedTuple):
-    """`length` is the number of rows that the limit applies to, and `counts` yields the small counts."""
+    """`length` is the number of rows that the limit applies to."""
 
     kind: Kind
     rows: list[tuple[str, ...]]
     length: int
-    counts: Iterable[Cell]
+    tables: Iterable[Lines]
 
 
-def read_identifying_values(own: OwnDescription) -> frozenset[str] | None:
-    """Return the values of all identifying columns of the real tables, or None if one is unreadable or changed."""
-    values: set[str] = set()
-    for table in own.description.tables:
-        if not any(column.identifying for column in table.columns):
-            continue
-        try:
-            content = read_table_file(Path(own.files[table.path]))
-            cells = read_cells(content, table)
-        except QuorateError:
-            return None
-        if sha256_of(bytes.fromhex(own.salts[table.path]), content) != table.real_sha256:
-            return None
-        for column, texts in zip(table.columns, cells, strict=False):
-            values |= set(texts) - set(column.missing) if column.identifying else set()
-    return frozenset(values)
+def check_outputs(
+    contents: Mapping[str, bytes],
+    rules: ReleaseRules,
+    identifying_values: Collection[str] | None,
+    code: Mapping[str, bytes] | None = None,
+    real: Sequence[RealTable] | None = None,
+) -> dict[str, OutputCheck]:
+    """Check outputs against the owner's rules, one another and the real tables, in bounded time and memory.
+
+    `identifying_values` is None if there are such values, but they are not at hand. The result then says so.
+    `code` has the request's code files, with which a notebook is compared. `real` is None if the real tables are not
+    at hand. The result tells something about them, so it must never reach the analyst.
+    """
+    checks = {}
+    compared: dict[str, list[OutputTable]] = {}
+    cells_left = COMPARED_CELLS_MAX
+    for name in sorted(contents, key=lambda name: len(contents[name])):
+        checks[name], tables = _check_alone(name, contents[name], rules, identifying_values, code)
+        size = sum(len(line) for table in tables for line in table.lines)
+        if rules.small_count_max and size > cells_left:
+            checks[name] = _add_gap(checks[name], _TOO_LARGE)
+        elif rules.small_count_max:
+            compared[name] = tables
+            cells_left -= size
+    everything = list(chain.from_iterable(compared.values()))
+    steps_left = STEPS_MAX
+    for name, tables in compared.items():
+        budget = Budget(steps_left // 2)
+        findings = chain(
+            find_extremes(tables, real or (), rules.small_count_max, budget),
+            find_small_groups(tables, everything, real, rules.small_count_max, budget),
+            find_revealed(tables, everything, rules.small_count_max, budget),
+        )
+        checks[name] = _add_findings(checks[name], findings)
+        steps_left -= budget.spent
+    return {name: checks[name] for name in contents}
 
 
 def check_output(
@@ -113,11 +147,41 @@ def check_output(
     identifying_values: Collection[str] | None,
     code: Mapping[str, bytes] | None = None,
 ) -> OutputCheck:
-    """Check one output against the owner's rules of release, in bounded time and memory.
+    """Check one output, without other outputs and without the real tables."""
+    return check_outputs({name: content}, rules, identifying_values, code)[name]
 
-    `identifying_values` is None if there are such values, but they are not at hand. The result then says so.
-    `code` has the request's code files, with which a notebook is compared.
-    """
+
+def _add_findings(check: OutputCheck, findings: Iterable[Finding]) -> OutputCheck:
+    flags: dict[str, dict[Cell, Flag]] = {}
+    try:
+        for rule, cell, message in findings:
+            if rule == "unchecked":
+                check = _add_gap(check, message)
+            elif len(flags.setdefault(rule, {})) < FLAGS_MAX:
+                column = cell.column if check.kind in ("table", "json") else 0
+                flags[rule].setdefault(cell, Flag(rule, message, cell.row, column))
+    except OutOfSteps:
+        check = _add_gap(check, _TOO_LARGE)
+    added = (flag for by_cell in flags.values() for flag in by_cell.values())
+    return msgspec.structs.replace(check, flags=(*check.flags, *added))
+
+
+def _add_gap(check: OutputCheck, gap: str) -> OutputCheck:
+    if gap in check.not_checked:
+        return check
+    start = f"{check.not_checked}; " if check.not_checked else "not checked: "
+    return msgspec.structs.replace(check, not_checked=start + gap)
+
+
+def _check_alone(
+    name: str,
+    content: bytes,
+    rules: ReleaseRules,
+    identifying_values: Collection[str] | None,
+    code: Mapping[str, bytes] | None,
+) -> _Checked:
+    """Apply the checks that need no other output, and also return the tables that were found."""
+    tables: list[OutputTable] = []
     named = _name_type(PurePosixPath(name).suffix)
     found = _detect_type(content)
     flags = []
@@ -128,15 +192,17 @@ def check_output(
     if len(content) > rules.bytes_max:
         flags.append(Flag("size", f"the file has {len(content):,} bytes, and the limit is {rules.bytes_max:,}"))
     if named == "ipynb":
-        checked = _check_notebook(read_notebook(name, content, code or {}, _detect_type), rules, identifying_values)
+        checked, tables = _check_notebook(
+            read_notebook(name, content, code or {}, _detect_type), rules, identifying_values
+        )
     elif found == "text":
-        checked = _check_text(named, content, rules, identifying_values)
+        checked, tables = _check_text(named, content, rules, identifying_values)
     else:
         reason = "it is neither text nor an image" if found == "other" else "it is an image"
         checked = OutputCheck(found, not_checked=f"not checked, because {reason}: look at it")
     if named == "csv" and (checked.kind != "table" or len(content) > PARSED_BYTES_MAX):
         flags.append(Flag("formula", "the file could not be read as a whole table, so it may contain a formula"))
-    return msgspec.structs.replace(checked, flags=(*flags, *checked.flags))
+    return msgspec.structs.replace(checked, flags=(*flags, *checked.flags)), tables
 
 
 def check_unread(name: str, size_bytes: int, rules: ReleaseRules) -> OutputCheck:
@@ -147,16 +213,15 @@ def check_unread(name: str, size_bytes: int, rules: ReleaseRules) -> OutputCheck
     return OutputCheck("other", flags=tuple(flags), not_checked="not checked: all of its content")
 
 
-def _check_notebook(notebook: Notebook | None, rules: ReleaseRules, values: Collection[str] | None) -> OutputCheck:
+def _check_notebook(notebook: Notebook | None, rules: ReleaseRules, values: Collection[str] | None) -> _Checked:
     if notebook is None:
         flag = Flag("type", "the content is not a valid notebook, or has too many outputs")
-        return OutputCheck("other", flags=(flag,), not_checked="not checked: all of its content")
-    checked = _check_text("txt", notebook.text, rules, values)
+        return OutputCheck("other", flags=(flag,), not_checked="not checked: all of its content"), []
+    checked, tables = _check_text("txt", notebook.text, rules, values)
     flags = (*(Flag("hidden", finding) for finding in notebook.findings), *checked.flags)
     figures = "not checked: its figures, so look at them" * any(part.figure for part in notebook.parts)
-    return OutputCheck(
-        "notebook", checked.rows, flags, "; ".join(filter(None, [checked.not_checked, figures])), notebook
-    )
+    not_checked = "; ".join(filter(None, [checked.not_checked, figures]))
+    return OutputCheck("notebook", checked.rows, flags, not_checked, notebook), tables
 
 
 def find_formulas(name: str, content: bytes) -> tuple[Flag, ...]:
@@ -181,13 +246,13 @@ def _detect_type(content: bytes) -> Kind:
     return "other" if content.startswith(b"%PDF-") or re.search(rb"[\x00-\x06\x0e-\x19]", content) else "text"
 
 
-def _check_text(named: str, content: bytes, rules: ReleaseRules, values: Collection[str] | None) -> OutputCheck:
+def _check_text(named: str, content: bytes, rules: ReleaseRules, values: Collection[str] | None) -> _Checked:
     text = content[:PARSED_BYTES_MAX].decode("utf-8-sig", errors="replace")
     gaps = ["characters that are not UTF-8"] if "\ufffd" in text else []
     is_cut = len(content) > PARSED_BYTES_MAX
     parse = {"csv": _parse_table, "json": _parse_json}.get(named)
     try:
-        parsed = parse(text, rules.small_count_max) if parse else None
+        parsed = parse(text) if parse else None
     except (ValueError, csv.Error, RecursionError):
         gaps.append(f"its structure, because it is too large or is not valid {named.upper()}")
         parsed = None
@@ -195,14 +260,16 @@ def _check_text(named: str, content: bytes, rules: ReleaseRules, values: Collect
         # Each word and each separator can begin a cell.
         if beyond := next(islice(re.finditer(r"[^\s,;|]++|[\n\t,;|]", text), PARSED_CELLS_MAX, None), None):
             text, is_cut = text[: beyond.start()], True
-        parsed = _parse_lines(text, rules.small_count_max)
+        parsed = _parse_lines(text)
     if is_cut:
         gaps.append(f"the rest from row {len(parsed.rows):,}, because the file is too large")
     length = max(parsed.length, content.count(b"\n") if is_cut else 0)
     flags = []
     if length > rules.rows_max:
         flags.append(Flag("rows", f"the file has {length:,} rows, and the limit is {rules.rows_max:,}"))
-    for cell in sorted(islice(parsed.counts, FLAGS_MAX), key=lambda cell: (cell.row, cell.column)):
+    tables = [OutputTable(lines) for lines in parsed.tables if any(lines)]
+    small = (cell for table in tables for cell in table.counts if table.is_small(cell, rules.small_count_max))
+    for cell in sorted(islice(small, FLAGS_MAX), key=lambda cell: (cell.row, cell.column)):
         holder = f"field {cell.column}" if parsed.kind == "text" and cell.column else "this"
         said = f"{holder} seems to have a count from 1 to {rules.small_count_max}"
         flags.append(Flag("small-count", said, cell.row, 0 if parsed.kind == "text" else cell.column))
@@ -214,10 +281,11 @@ def _check_text(named: str, content: bytes, rules: ReleaseRules, values: Collect
     flags += [Flag("identifying", "this has a value of an identifying column", *at) for at in islice(known, FLAGS_MAX)]
     formulas = (place for *place, cell in cells if parsed.kind == "table" and _is_formula(cell))
     flags += [Flag("formula", "a spreadsheet may run this as a formula", *at) for at in islice(formulas, FLAGS_MAX)]
-    return OutputCheck(parsed.kind, tuple(parsed.rows), tuple(flags), "not checked: " * bool(gaps) + "; ".join(gaps))
+    not_checked = "not checked: " * bool(gaps) + "; ".join(gaps)
+    return OutputCheck(parsed.kind, tuple(parsed.rows), tuple(flags), not_checked), tables
 
 
-def _parse_table(text: str, count_max: int) -> _Parsed:
+def _parse_table(text: str) -> _Parsed:
     if sum(map(text.count, ",;\t|\n\r")) > PARSED_CELLS_MAX:
         raise ValueError("too many cells")
     dialect = dialect_of(sample_of(text[:50_000].encode(), None), ReadingOptions())
@@ -226,10 +294,10 @@ def _parse_table(text: str, count_max: int) -> _Parsed:
     rows = [tuple(row) for row in dialect.rows(text)]
     if any(cell.count("\n") > 3 for row in rows for cell in row):
         raise ValueError("a stray quotation mark has joined rows")
-    return _Parsed("table", rows, len(rows) - 1, find_in_grid(enumerate(rows, 1), count_max))
+    return _Parsed("table", rows, len(rows) - 1, [split_grid(enumerate(rows, 1))])
 
 
-def _parse_lines(text: str, count_max: int) -> _Parsed:
+def _parse_lines(text: str) -> _Parsed:
     """Split text into lines. Those with tabs form one table, and those with bare commas another."""
     lines = text.replace("\r\n", "\n").removesuffix("\n").split("\n") if text else []
     grids: dict[str, list[tuple[int, list[str]]]] = {"\t": [], ",": []}
@@ -241,19 +309,22 @@ def _parse_lines(text: str, count_max: int) -> _Parsed:
             grids[separator].append((row, next(Dialect(separator).rows(line.replace("\r", " ")))))
         else:
             printed.append((row, line))
-    counts = chain(*(find_in_grid(grid, count_max) for grid in grids.values()), find_in_printed(printed, count_max))
-    return _Parsed("text", [(line,) for line in lines], len(lines), counts)
+    tables = chain(map(split_grid, grids.values()), split_printed(printed))
+    return _Parsed("text", [(line,) for line in lines], len(lines), tables)
 
 
-def _parse_json(text: str, count_max: int) -> _Parsed:
+def _parse_json(text: str) -> _Parsed:
     """Split JSON into paths and values. Repeated keys and all digits are kept, so that nothing is hidden."""
     if sum(map(text.count, ",[{")) > PARSED_CELLS_MAX // 2:
         raise ValueError("too many values")
     document = json.loads(text, object_pairs_hook=tuple, parse_int=str, parse_float=str, parse_constant=str)
     leaves = list(_walk_json(document, "", "", 0))
     cells = [Cell(row, 2, value, key, heading=key) for row, (_, key, value, _) in enumerate(leaves, 1)]
+    # The values of one object form a row, whose label is the key of that object.
+    objects = groupby(cells, lambda cell: leaves[cell.row - 1][0].split("/")[:-1])
+    lines = [[Cell(0, 0, key, "/") for key in path[-1:] if key[:1].isalpha()] + list(own) for path, own in objects]
     rows: list[tuple[str, ...]] = [(path, value) for path, _, value, _ in leaves]
-    return _Parsed("json", rows, max(length for *_, length in leaves), find_in_cells(cells, count_max))
+    return _Parsed("json", rows, max(length for *_, length in leaves), [lines])
 
 
 def _walk_json(value: object, path: str, key: str, length: int) -> Iterator[tuple[str, str, str, int]]:

@@ -1,0 +1,226 @@
+"""Finds statistics that describe one person or a few: those of small groups, and minima and maxima."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+
+from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_numeric, split_words
+from quorate.products.requests.client.output_tables import (
+    AVERAGE_WORDS,
+    Budget,
+    Finding,
+    OutputTable,
+    Row,
+    normalize_label,
+    read_numbers,
+)
+from quorate.products.requests.client.real_tables import RealTable
+from quorate.products.requests.client.small_counts import COUNT_WORDS
+
+_EXTREME = re.compile(
+    r"\b(a?min|a?max|minim(um|a)|maxim(um|a)|range[ds]?|p0|p100|(old|young|long|short|earli|lat|high|low|larg|small)est)\b"
+)
+# These are minutes, and ranges and ranks that belong to many people.
+_NOT_EXTREME = re.compile(r"(/|\d[ -]?|per |in )min\b|(quartile|iq|normal|of|in)[ _]range|est[ _]\w+ile", re.I)
+_MODEL = re.compile(r"\b(coef\w*|estimate|beta|hr|or|rr|odds|ratio|[lu]?ci|p|pr|pval\w*|statistic)\b")
+_SPREAD = re.compile(r"\b(sd|std|stdev|stddev|deviation|var|variance|se|sem)\b")
+_NO_SPREAD = r"(?:<?na>?|nan|null|\.|0(?:\.0+)?)"
+_WITHOUT_SPREAD = re.compile(rf"-?[\d.,]++ *+(?:\( *+(?:sd )?{_NO_SPREAD}\)|± ?{_NO_SPREAD})", re.I)
+_LONE = "this average has no spread, so it seems to be the value of one person or of everyone in its group"
+
+
+def find_extremes(
+    tables: Sequence[OutputTable], real: Sequence[RealTable], few: int, budget: Budget
+) -> Iterator[Finding]:
+    """Yield the minima and maxima, which are known by their names or by the real tables."""
+    bounds = [
+        (set(split_words(name).split()), ends, {end for end in ends if source.frequencies[name][end] <= few})
+        for source in real
+        for name, ends in source.bounds.items()
+    ]
+    for table in tables:
+        has_both = {"min", "max"} <= {word[:3] for word in table.words if _EXTREME.fullmatch(word)}
+        for line in table.lines:
+            budget.spend(len(line) * (1 + len(bounds)))
+            shown = {number.value for cell in line for number in read_numbers(cell.text)}
+            for cell in line:
+                values = {number.value for number in read_numbers(cell.text)}
+                if not values or not cell.row:
+                    continue
+                words = set(split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}").split())
+                if _is_named_extreme(cell, line[0], has_both):
+                    if not any(name <= words and values <= set(ends) - rare for name, ends, rare in bounds):
+                        yield Finding("extreme", cell, "this seems to be a minimum or maximum")
+                    continue
+                for name, ends, rare in bounds:
+                    # Among many numbers, a short one may equal an extreme by chance.
+                    if (found := values & rare) and not COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")):
+                        is_long = any(len(str(value).replace(".", "").strip("-0")) > 3 for value in found)
+                        is_alone = len(shown) == 1 and (not cell.heading or len(table.lines) < 4)
+                        is_named = name <= words and is_numeric(cell.text) and cell is not line[0]
+                        if is_long or is_named or shown >= set(ends) or (is_alone and is_numeric(cell.text)):
+                            yield Finding("extreme", cell, "this equals the minimum or maximum of a real column")
+
+
+@lru_cache(4096)
+def _names_extreme(text: str) -> bool:
+    return text.strip() == "100%" or bool(_EXTREME.search(split_words(_NOT_EXTREME.sub(" ", text))))
+
+
+def _is_named_extreme(cell: Cell, first: Cell, has_both: bool) -> bool:
+    """Return whether a cell is called an extreme, and is not a statistic of a variable with such a name."""
+    text = cell.text[:CELL_CHARS_MAX]
+    if not is_numeric(text) and _names_extreme(re.sub(r"\d\D*+$", "", text)):
+        return cell is not first or not cell.heading
+    if not re.match(r"[-+(\[:$£€ ]*+\.?\d", text) or (
+        cell is first and not is_numeric(text) and "range" in cell.heading.lower()
+    ):
+        return False
+    labels = () if cell is first else (cell.label, first.text[:CELL_CHARS_MAX])
+    for name in filter(_names_extreme, (cell.heading, *labels)):
+        own = split_words(name)
+        context = split_words(f"{cell.label} {cell.heading}")
+        is_other = "%" in text or "±" in text or any(kind.search(context) for kind in (_MODEL, _SPREAD, AVERAGE_WORDS))
+        if "range" in own and not _EXTREME.search(own.replace("range", "")):
+            if (len(read_numbers(text)) > 1 and "%" not in text) or not cell.heading:
+                return True
+        elif has_both or _EXTREME.fullmatch(own) or not (is_other or "(min)" in name):
+            return True
+    return False
+
+
+def find_small_groups(
+    tables: Sequence[OutputTable],
+    everything: Sequence[OutputTable],
+    real: Sequence[RealTable] | None,
+    few: int,
+    budget: Budget,
+) -> Iterator[Finding]:
+    """Yield the statistics of groups that some output or a real table shows to have at most `few` people."""
+    small, large = _sort_groups(everything, few, budget)
+    for table in tables:
+        yield from _find_without_spread(table)
+        # A table that shows a small count is already flagged for it.
+        flagged = {cell.row for cell in table.counts if table.is_small(cell, few)}
+        sized = {cell.key for cell in table.counts if re.fullmatch("n|count", split_words(cell.label))}
+        for row in table.rows:
+            is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
+            has_size = row.labels in large or is_counted
+            for before, cell in zip([None, *row.cells], row.cells, strict=False):
+                numbers = read_numbers(cell.text)
+                if (
+                    not numbers
+                    or not is_numeric(cell.text)
+                    or cell.row in flagged
+                    or (cell in table.counts and (_is_called_count(cell) or not numbers[0].value))
+                ):
+                    continue
+                heading = (normalize_label(cell.heading),)
+                is_listed = (row.labels in small and not is_counted) or heading in small
+                if is_listed or (before in table.masks and AVERAGE_WORDS.search(split_words(cell.heading))):
+                    yield Finding("small-group", cell, "an output has a small or masked count for this group")
+                else:
+                    is_sized = (
+                        has_size or cell.key in sized or heading in large or bool(re.search(r"\bn ?=", heading[0]))
+                    )
+                    yield from _compare_with_real(table, row, cell, real, few, budget, is_sized=is_sized)
+        for cell in (cell for line in table.lines for cell in line if not is_numeric(cell.text) and not cell.heading):
+            # A sentence such as "severe: mean=41.5 days" has its labels and its number in one cell.
+            words = split_words(cell.text[:CELL_CHARS_MAX])
+            if cell.row and AVERAGE_WORDS.search(words) and cell not in table.counts and read_numbers(cell.text):
+                row = Row((normalize_label(cell.label), *filter(str.isalpha, words.split())), [cell])
+                yield from _compare_with_real(table, row, cell, real, few, budget, is_sized=False)
+
+
+def _is_called_count(cell: Cell) -> bool:
+    return "(" in cell.text or bool(COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")))
+
+
+def _sort_groups(
+    tables: Sequence[OutputTable], few: int, budget: Budget
+) -> tuple[set[tuple[str, ...]], set[tuple[str, ...]]]:
+    """Return the labels of rows and columns whose counts are all small or masked, and of those with a larger count."""
+    small, large = set(), set()
+    for table in tables:
+        columns = [
+            Row((normalize_label(column[0][1].heading),), [cell for _, cell in column]) for column in table.columns
+        ]
+        own_small, own_large = set(), set()
+        for labels, cells in (*table.rows, *columns):
+            budget.spend(1 + len(cells))
+            counts = [cell for cell in cells if cell in table.counts or cell in table.masks]
+            named = list(filter(_is_called_count, counts))
+            if any(max(table.counts.get(cell, [0])) > few for cell in named or counts):
+                own_large.add(labels)
+                large |= {labels} if named else set()
+            elif any(labels) and any(cell in table.masks or table.is_small(cell, few) for cell in named or counts):
+                own_small.add(labels)
+        # A label that a table repeats, such as "Yes", names several groups.
+        small |= own_small - own_large
+    return small, large - {(), ("",)}
+
+
+def _find_without_spread(table: OutputTable) -> Iterator[Finding]:
+    """Yield the averages whose standard deviation is missing or 0, as that of a single value is."""
+    across = [[(cell.heading, cell) for cell in row.cells] for row in table.rows]
+    down = [[(cell.label, cell) for _, cell in column] for column in table.columns]
+    for line in (*across, *down):
+        average = None
+        for name, cell in line:
+            words = split_words(name)
+            values = [number.value for number in read_numbers(cell.text)]
+            if AVERAGE_WORDS.search(words):
+                average = cell if values and values[0] not in (0, 1) else None
+                is_point = len(values) == 3 and len(set(values)) == 1 and values[0] > 15
+                if average and (is_point or _WITHOUT_SPREAD.fullmatch(cell.text)):
+                    yield Finding("small-group", cell, _LONE)
+            elif average and _SPREAD.search(words):
+                if re.fullmatch(_NO_SPREAD + "?", cell.text, re.I):
+                    yield Finding("small-group", average, _LONE)
+                average = None
+
+
+def _compare_with_real(
+    table: OutputTable,
+    row: Row,
+    cell: Cell,
+    real: Sequence[RealTable] | None,
+    few: int,
+    budget: Budget,
+    *,
+    is_sized: bool,
+) -> Iterator[Finding]:
+    """Judge a number by the real group that its labels name. `is_sized` means that an output has the group's size."""
+    number = read_numbers(cell.text)[0]
+    labels = [*row.labels, normalize_label(cell.heading)]
+    # R prints several labels with single spaces between them.
+    parts = [word for label in labels if " " in label for word in map(normalize_label, label.split()[:8])]
+    is_small = is_large = is_named_small = False
+    for source in real or ():
+        for group, is_certain in source.find_groups(labels + parts, table.words, budget):
+            size, summaries = source.summarize(group, budget)
+            budget.spend(2 * len(summaries))
+            sizes = [summary.size for summary in summaries if any(map(number.matches, summary.statistics))]
+            is_named_small |= is_certain and 1 <= size <= few and all(label in labels for _, label in group)
+            is_small |= bool(number.value) and any(found <= few for found in sizes)
+            is_large |= any(found > few for found in sizes) or size == number.value
+    words = split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}")
+    is_average = bool(AVERAGE_WORDS.search(words))
+    is_statistic = is_average or not ((cell in table.counts and "." not in cell.text) or _MODEL.search(words))
+    if is_named_small or (is_small and not is_large):
+        yield Finding("small-group", cell, f"this group has at most {few} values in the real table")
+    elif is_statistic and real is None:
+        yield Finding("unchecked", cell, "its groups, because the real table is not here, is too large or has changed")
+    elif is_statistic and not (is_large or is_sized):
+        named = (
+            counts
+            for source in real or ()
+            for name, counts in source.frequencies.items()
+            if is_average or table.words.issuperset(split_words(name).split())
+        )
+        if any(counts[number.value] for counts in named):
+            yield Finding("small-group", cell, "this statistic has no count, and equals a person's real value")
+        else:
+            yield Finding("unchecked", cell, "how many people its statistics describe, so ask for the counts")

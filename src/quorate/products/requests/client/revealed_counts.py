@@ -1,0 +1,206 @@
+"""Finds small counts that an output hides, but that follow from totals, percentages, rates or another output."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Container, Iterator, Sequence
+from itertools import accumulate, product
+from statistics import median
+from typing import NamedTuple
+
+from quorate.products.requests.client.output_cells import Cell, is_hidden, split_words
+from quorate.products.requests.client.output_tables import Budget, Finding, Number, OutputTable, Row, read_numbers
+
+_TOTAL = re.compile(r"\b(totals?|subtotal|all|overall|sum)\b|^n$")
+_STATED_TOTAL = re.compile(r"\bn ?= ?(\d[\d,]{0,18})", re.I)
+_RUN_MAX = 25
+_Column = Sequence[tuple[Row, Cell]]
+
+
+class _Series(NamedTuple):
+    """Cells that may add up to one of `totals`. `name` has the labels or the heading that they share."""
+
+    name: tuple[str, ...]
+    parts: list[Cell]
+    totals: dict[int, Cell]
+
+
+def find_revealed(
+    tables: Sequence[OutputTable], everything: Sequence[OutputTable], few: int, budget: Budget
+) -> Iterator[Finding]:
+    """Yield the cells of `tables` from which, with `everything`, a count from 1 to `few` can be worked out."""
+    series = {table: list(_list_series(table, budget)) for table in everything}
+    known: dict[tuple[str, ...], set[int]] = {}
+    for table, own in series.items():
+        for name, parts, totals in own:
+            known.setdefault(name, set()).update(totals)
+            if all(cell in table.counts for cell in parts):
+                known[name].add(sum(table.counts[cell][0] for cell in parts))
+        # A count in a sentence, or on a line of its own, may be the total of any table.
+        known.setdefault((), set()).update(
+            counts[0] for cell, counts in table.counts.items() if not cell.heading or len(table.counts) < 4
+        )
+    for table in tables:
+        for one in series[table]:
+            yield from _subtract(table, one, known[one.name], few, budget)
+        for column in table.columns:
+            yield from _find_by_ratio(table, column, few, budget)
+        for other in everything:
+            budget.spend(1)
+            if other is not table and table.counts and other.counts:
+                yield from _find_differences(table, other, few, budget)
+
+
+def _list_series(table: OutputTable, budget: Budget) -> Iterator[_Series]:
+    """Yield each row, each column, and each section of a column. All series down a column have the empty name."""
+    for row in table.rows:
+        budget.spend(3 + len(row.cells))
+        yield _build_series(table, row.labels, [(cell.heading, cell) for cell in row.cells])
+    for column in table.columns:
+        if not any(cell in table.counts for _, cell in column):
+            continue
+        budget.spend(10 * len(column))
+        whole = _build_series(table, (), [(" ".join(row.labels), cell) for row, cell in column])
+        for stated in _STATED_TOTAL.findall(column[0][1].heading):
+            whole.totals[int(stated.replace(",", ""))] = column[0][1]
+        yield whole
+        # A section is a run of adjacent counts, or all rows that differ in just one label.
+        sections: dict[object, list[tuple[str, Cell]]] = {}
+        filled = [(row, cell) for row, cell in column if cell.text]
+        for at, (row, cell) in enumerate(filled):
+            sections.setdefault(cell.row - at, []).append((" ".join(row.labels), cell))
+        for row, cell in column:
+            for at, label in enumerate(row.labels):
+                sections.setdefault((row.labels[:at], row.labels[at + 1 :]), []).append((label, cell))
+        yield from (
+            _build_series(table, (), section) for section in sections.values() if 1 < len(section) < len(column)
+        )
+
+
+def _build_series(table: OutputTable, name: tuple[str, ...], cells: Sequence[tuple[str, Cell]]) -> _Series:
+    series = _Series(name, [], {})
+    for title, cell in cells:
+        if cell in table.counts and _TOTAL.search(split_words(title)):
+            series.totals[table.counts[cell][0]] = cell
+        elif cell in table.counts or is_hidden(cell.text):
+            series.parts.append(cell)
+    return series
+
+
+def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, budget: Budget) -> Iterator[Finding]:
+    """Yield the hidden cells of a series, or else its total, if a total exceeds the visible counts by only a few."""
+    counts = [table.counts.get(cell, [0])[0] for cell in series.parts]
+    hidden = [cell for cell in series.parts if cell not in table.counts]
+    visible = sum(counts)
+    if not visible:
+        return
+    # Counts that are all rounded to 5 differ from their total by the rounding alone.
+    is_rounded = not any(count % 5 for count in counts)
+
+    def find_total(part: int, totals: Container[int]) -> int:
+        budget.spend(few)
+        near = range(part + 1, part + few + 1)
+        return next((total for total in near if total in totals and (total % 5 or not is_rounded)), 0)
+
+    masks = [at for at, cell in enumerate(series.parts) if cell in table.masks]
+    said = "a total minus the other counts gives a small count that is not shown"
+    if visible in series.totals and len(series.totals) == 1 and not masks:
+        return
+    if len(counts) > 1 and (total := find_total(visible, series.totals)):
+        yield from (
+            Finding("revealed", cell, said) for cell in [series.parts[at] for at in masks] or [series.totals[total]]
+        )
+    elif (masks or (len(hidden) == 1 and not series.name)) and find_total(visible, known):
+        said = "the total of another section or output, minus the other counts, gives this count"
+        yield from (Finding("revealed", cell, said) for cell in [series.parts[at] for at in masks] or hidden)
+    elif visible not in series.totals:
+        # A column may list several variables without a gap, and its total may have any name.
+        sums = [0, *accumulate(counts)]
+        totals = {*series.totals, max(counts)}
+        for at in masks:
+            runs = product(sums[max(at - _RUN_MAX, 0) : at + 1], sums[at + 1 : at + _RUN_MAX])
+            if any(find_total(part, totals) for part in {end - start for start, end in runs} - {0}):
+                yield Finding("revealed", series.parts[at], said)
+
+
+def _find_by_ratio(table: OutputTable, column: _Column, few: int, budget: Budget) -> Iterator[Finding]:
+    """Yield the hidden counts that follow from a percentage or rate, as the nearest visible counts do."""
+    for at, (row, cell) in enumerate(column):
+        if not is_hidden(cell.text):
+            continue
+        budget.spend(2 * _RUN_MAX)
+        near = [pair for pair in column[max(at - _RUN_MAX, 0) : at + _RUN_MAX] if table.counts.get(pair[1], [0])[0]]
+        near.sort(key=lambda pair: abs(pair[1].row - cell.row))
+        if not near:
+            continue
+        examples = [(table.counts[one][0], _list_factors(other, one, budget)) for other, one in near[:4]]
+        own = _list_factors(row, cell, budget)
+        shares = [
+            key for key, number in own.items() if number.error < 0.5 or key in (cell.key, *_list_percentages(row))
+        ]
+        for share, base in product(shares, [None, *own]):
+            budget.spend(10)
+            scales = [count / value for count, factors in examples if (value := _multiply(factors, share, base))]
+            if base == share or len(scales) < (1 if share == cell.key and base is None else 2):
+                continue
+            scale = median(scales)
+            agrees = sum(math.isclose(one, scale, rel_tol=0.03) for one in scales) >= 0.75 * len(scales)
+            if agrees and 0.5 <= scale * _multiply(own, share, base) < few + 0.5:
+                yield Finding("revealed", cell, "a percentage or rate in its row gives this count")
+                break
+        if cell in table.masks:
+            yield from _subtract_from_base(table, column, cell, few, budget)
+
+
+def _subtract_from_base(table: OutputTable, column: _Column, mask: Cell, few: int, budget: Budget) -> Iterator[Finding]:
+    """Yield a masked count if the percentages of the visible counts give away the total that includes it."""
+    budget.spend(len(column))
+    shown = [(table.counts[cell][0], row, cell) for row, cell in column if cell in table.counts]
+    count, row, cell = max(shown)
+    bases = {}
+    for key, share in _list_factors(row, cell, budget).items():
+        if share.value > share.error and (key == cell.key or key in _list_percentages(row)):
+            base = count / share.value * (100 if share.value > 1 else 1)
+            if base * share.error / share.value < 1:
+                bases[round(base)] = cell
+    parts = _build_series(table, (), [(" ".join(row.labels), cell) for row, cell in column]).parts
+    if bases and any(found.cell == mask for found in _subtract(table, _Series((), parts, bases), set(), few, budget)):
+        yield Finding("revealed", mask, "the other percentages give the total, and so this count")
+
+
+def _list_percentages(row: Row) -> list[int | str]:
+    return [cell.key for cell in row.cells if re.search("%|per ?c|pct|prop|share", cell.heading + cell.text[-1:], re.I)]
+
+
+def _list_factors(row: Row, count: Cell, budget: Budget) -> dict[int | str, Number]:
+    """Return the numbers beside a count, by their column. Its own column has what follows it in brackets."""
+    budget.spend(len(row.cells) * (2 + len(row.cells) // 4))
+    texts = {cell.key: cell.text for cell in row.cells if not is_hidden(cell.text)}
+    texts[count.key] = count.text.partition("(")[2]
+    return {key: numbers[0] for key, text in texts.items() if "<" not in text and (numbers := read_numbers(text))}
+
+
+def _multiply(factors: dict[int | str, Number], *keys: int | str | None) -> float:
+    return math.prod(factors[key].value if key in factors else 0 for key in keys if key is not None)
+
+
+def _find_differences(table: OutputTable, other: OutputTable, few: int, budget: Budget) -> Iterator[Finding]:
+    """Yield the counts that differ by a few from those of a table that seems to count a part of the same people."""
+    budget.spend(sum(len(row.cells) + 1 for one in (table, other) for row in one.rows))
+    own, theirs = (
+        {
+            (row.labels, cell.heading): cell
+            for row in one.rows
+            for cell in row.cells
+            if cell in one.counts and row.labels
+        }
+        for one in (table, other)
+    )
+    differences = {
+        cell: table.counts[cell][0] - other.counts[theirs[place]][0] for place, cell in own.items() if place in theirs
+    }
+    steps = differences.values()
+    if 2 * len(steps) > max(len(own), 2) and min(steps) * max(steps) >= 0 and any(step % 5 for step in steps):
+        said = "this count and the same count in another table differ by only a few people"
+        yield from (Finding("revealed", cell, said) for cell, step in differences.items() if 1 <= abs(step) <= few)
