@@ -11,7 +11,7 @@ CELL_CHARS_MAX = 200
 SHARE = r"\( *+[<>]?[\d.,]++ *+%? *+\)"
 NUMBER = re.compile(r"[-+]?(\d[\d,]*+\.?\d*+|\.\d++)(e[-+]?\d++)?", re.I)
 _MASK = r"[\[(</*]*+(?i:redact|suppress|mask|hidden|withh[eo]ld)\w*+[\])>/*]*+|(?:<=?|≤) ?\d\d?(?![\d.])|\[[cx]\]"
-MASK = re.compile(rf"(?:{_MASK}|\*++|[xX]++)(?: *+\(.*\))?")
+MASK = re.compile(rf"(?:{_MASK}|\*++|[xX]++|\[[A-Za-z ]++\])(?: *+\(.*\))?")
 """A cell whose number the analyst has hidden."""
 GAP = re.compile(r"(?:<?na>?|nan|n/a|null|[-–—.]*+)(?: *+\(.*\))?", re.I)
 """A cell without a number, which may or may not hide one."""
@@ -41,9 +41,20 @@ Lines = list[list[Cell]]
 """The cells of one table, row by row."""
 
 
-def split_grid(rows: Iterable[tuple[int, Sequence[str]]]) -> Lines:
-    """Return the table whose numbered rows are already split into texts."""
-    return _label_cells([[Cell(row, at, text.strip(), at) for at, text in enumerate(texts, 1)] for row, texts in rows])
+def split_grid(rows: Iterable[tuple[int, Sequence[str]]]) -> Iterator[Lines]:
+    """Yield the tables whose numbered rows are already split into texts. Headings after a gap begin a new table."""
+    block: Lines = []
+    for row, texts in rows:
+        cells = [Cell(row, at, text.strip(), at) for at, text in enumerate(texts, 1)]
+        names = {
+            cell.text for cell in cells[1:] if re.match(r"[^\W\d]|(\d\d)?%$", cell.text) and not is_hidden(cell.text)
+        }
+        if block and block[-1][0].row < row - 1 and 0 < len(names) == len(cells) - 1 and not _list_numbers(cells):
+            yield _label_cells(block)
+            block = []
+        if any(cell.text for cell in cells):
+            block.append(cells)
+    yield _label_cells(block)
 
 
 def split_printed(lines: Iterable[tuple[int, str]]) -> Iterator[Lines]:
@@ -65,6 +76,9 @@ def split_printed(lines: Iterable[tuple[int, str]]) -> Iterator[Lines]:
         if had_numbers and not numbers and any(is_hidden(cell.text) for cell in cells if cell.column > 1):
             cells = [cell for cell in cells if cell.column]
             is_heading = False
+        if line.startswith("Name: ") and "dtype: " in line:  # pandas prints the name of a series below it.
+            block.append([Cell(row, 1, line, 0)])
+            cells = []
         if not cells or (had_numbers and is_heading and re.search(r"\w", plain)):
             yield _label_cells(block)
             block, had_numbers = [], False
@@ -86,6 +100,8 @@ def _label_cells(lines: Lines) -> Lines:
         elif not in_body:
             in_body = any(MASK.fullmatch(cell.text) for cell in line[1:] if cell.key in headings or cell is line[-1])
             in_body = in_body and (bool(headings) or line[-1].text.startswith(("*", "[")))
+            # A table of dates or ranges has no plain number at all.
+            in_body |= last is None and any(cell.text[:1].isdigit() and cell.key in headings for cell in line[1:])
         label = ""
         labelled.append([])
         for cell in line:

@@ -294,22 +294,24 @@ def _parse_table(text: str) -> _Parsed:
     rows = [tuple(row) for row in dialect.rows(text)]
     if any(cell.count("\n") > 3 for row in rows for cell in row):
         raise ValueError("a stray quotation mark has joined rows")
-    return _Parsed("table", rows, len(rows) - 1, [split_grid(enumerate(rows, 1))])
+    return _Parsed("table", rows, len(rows) - 1, split_grid(enumerate(rows, 1)))
 
 
 def _parse_lines(text: str) -> _Parsed:
-    """Split text into lines. Those with tabs form one table, and those with bare commas another."""
+    """Split text into lines. Those with tabs, with bare commas and between bars each form tables of their own."""
     lines = text.replace("\r\n", "\n").removesuffix("\n").split("\n") if text else []
-    grids: dict[str, list[tuple[int, list[str]]]] = {"\t": [], ",": []}
+    grids: dict[str, list[tuple[int, list[str]]]] = {"\t": [], ",": [], "|": []}
     printed = []
     for row, line in enumerate(lines, 1):
         unquoted = re.sub(r'"[^"]*+"|(?<=\d),(?=\d{3}\b)', "", line)
         separator = "\t" if "\t" in line else "," if "," in unquoted and not re.search(r", |  ", unquoted) else ""
-        if separator and len(line) < csv.field_size_limit():
+        if line.startswith("|") and line.endswith("|") and line.count("|") > 2:
+            grids["|"].append((row, line[1:-1].split("|") if line.strip("|:- ") else []))
+        elif separator and len(line) < csv.field_size_limit():
             grids[separator].append((row, next(Dialect(separator).rows(line.replace("\r", " ")))))
         else:
             printed.append((row, line))
-    tables = chain(map(split_grid, grids.values()), split_printed(printed))
+    tables = chain(*map(split_grid, grids.values()), split_printed(printed))
     return _Parsed("text", [(line,) for line in lines], len(lines), tables)
 
 
@@ -319,7 +321,9 @@ def _parse_json(text: str) -> _Parsed:
         raise ValueError("too many values")
     document = json.loads(text, object_pairs_hook=tuple, parse_int=str, parse_float=str, parse_constant=str)
     leaves = list(_walk_json(document, "", "", 0))
-    cells = [Cell(row, 2, value, key, heading=key) for row, (_, key, value, _) in enumerate(leaves, 1)]
+    cells = [
+        Cell(row, 2, value, key, path.rpartition("/")[2], key) for row, (path, key, value, _) in enumerate(leaves, 1)
+    ]
     # The values of one object form a row, whose label is the key of that object.
     objects = groupby(cells, lambda cell: leaves[cell.row - 1][0].split("/")[:-1])
     lines = [[Cell(0, 0, key, "/") for key in path[-1:] if key[:1].isalpha()] + list(own) for path, own in objects]

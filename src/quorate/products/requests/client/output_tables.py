@@ -104,7 +104,7 @@ class OutputTable:
             for cell in line:
                 is_last = cell is line[-1]
                 if is_numeric(cell.text):
-                    is_code = normalize_label(cell.text).isdigit() and ("." not in cell.text or not start)
+                    is_code = (cell.text if start else normalize_label(cell.text).rstrip("%")).isdigit()
                     is_label = is_code and not is_last and (cell not in self.counts or cell.key == 0)
                     is_label = is_label and not AVERAGE_WORDS.search(split_words(f"{cell.label} {cell.heading}"))
                 else:
@@ -115,7 +115,9 @@ class OutputTable:
                 start += 1
             labels = tuple(normalize_label(cell.text) for cell in line[:start] if cell.text)[:_LABELS_MAX]
             is_indented = not line[0].text or line[0].key not in (0, 1)
-            if labels and rows and rows[-1].cells and is_indented:
+            if len(labels) > 1 and line[0].text.isdigit() and not line[0].heading:
+                labels = labels[1:]  # pandas and R number the rows.
+            elif labels and rows and rows[-1].cells and is_indented:
                 labels = rows[-1].labels[: -len(labels)] + labels
             rows.append(Row(labels, line[start:]))
         return rows

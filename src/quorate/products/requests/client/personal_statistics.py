@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from typing import Literal
 
 from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_numeric, split_words
 from quorate.products.requests.client.output_tables import (
@@ -28,6 +29,7 @@ _MODEL = re.compile(r"\b(coef\w*|estimate|beta|hr|or|rr|odds|ratio|[lu]?ci|p|pr|
 _SPREAD = re.compile(r"\b(sd|std|stdev|stddev|deviation|var|variance|se|sem)\b")
 _NO_SPREAD = r"(?:<?na>?|nan|null|\.|0(?:\.0+)?)"
 _WITHOUT_SPREAD = re.compile(rf"-?[\d.,]++ *+(?:\( *+(?:sd )?{_NO_SPREAD}\)|± ?{_NO_SPREAD})", re.I)
+_Size = Literal["small", "large", "unknown"]
 _LONE = "this average has no spread, so it seems to be the value of one person or of everyone in its group"
 
 
@@ -41,7 +43,8 @@ def find_extremes(
         for name, ends in source.bounds.items()
     ]
     for table in tables:
-        has_both = {"min", "max"} <= {word[:3] for word in table.words if _EXTREME.fullmatch(word)}
+        names = {name for line in table.lines for cell in line for name in (cell.label, cell.heading)}
+        starts = {word[:3] for name in filter(_names_extreme, names) for word in split_words(name).split()}
         for line in table.lines:
             budget.spend(len(line) * (1 + len(bounds)))
             shown = {number.value for cell in line for number in read_numbers(cell.text)}
@@ -50,18 +53,26 @@ def find_extremes(
                 if not values or not cell.row:
                     continue
                 words = set(split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}").split())
-                if _is_named_extreme(cell, line[0], has_both):
+                if _is_named_extreme(cell, line[0], is_likely=starts >= {"min", "max"}, is_single=len(shown) == 1):
                     if not any(name <= words and values <= set(ends) - rare for name, ends, rare in bounds):
                         yield Finding("extreme", cell, "this seems to be a minimum or maximum")
                     continue
+                if COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")) or _is_row_name(cell, line):
+                    continue
                 for name, ends, rare in bounds:
-                    # Among many numbers, a short one may equal an extreme by chance.
-                    if (found := values & rare) and not COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")):
-                        is_long = any(len(str(value).replace(".", "").strip("-0")) > 3 for value in found)
-                        is_alone = len(shown) == 1 and (not cell.heading or len(table.lines) < 4)
-                        is_named = name <= words and is_numeric(cell.text) and cell is not line[0]
-                        if is_long or is_named or shown >= set(ends) or (is_alone and is_numeric(cell.text)):
-                            yield Finding("extreme", cell, "this equals the minimum or maximum of a real column")
+                    if not (found := values & rare):
+                        continue
+                    # Among many numbers, a short one may equal an extreme by chance, so it needs a second sign.
+                    is_long = any(len(str(value).replace(".", "").strip("-0")) > 4 for value in found)
+                    is_range = values >= set(ends) or shown == set(ends)
+                    is_alone = len(shown) == 1 and (not cell.heading or len(table.lines) < 4)
+                    is_named = name <= (words if cell.heading else table.words)
+                    if is_long or (is_range and ends[1] > 10) or (is_numeric(cell.text) and (is_alone or is_named)):
+                        yield Finding("extreme", cell, "this equals the minimum or maximum of a real column")
+
+
+def _is_row_name(cell: Cell, line: Sequence[Cell]) -> bool:
+    return cell is line[0] and len(line) > 1 and not cell.heading and all(other.heading for other in line[1:])
 
 
 @lru_cache(4096)
@@ -69,24 +80,34 @@ def _names_extreme(text: str) -> bool:
     return text.strip() == "100%" or bool(_EXTREME.search(split_words(_NOT_EXTREME.sub(" ", text))))
 
 
-def _is_named_extreme(cell: Cell, first: Cell, has_both: bool) -> bool:
-    """Return whether a cell is called an extreme, and is not a statistic of a variable with such a name."""
+def _is_named_extreme(cell: Cell, first: Cell, *, is_likely: bool, is_single: bool) -> bool:
+    """Return whether a cell is called an extreme, and is not a statistic of a variable with such a name.
+
+    `is_likely` means that the table names both a minimum and a maximum, and `is_single` that the row has one number.
+    """
     text = cell.text[:CELL_CHARS_MAX]
-    if not is_numeric(text) and _names_extreme(re.sub(r"\d\D*+$", "", text)):
+    if not is_numeric(text) and re.search(r"\d\b", text) and _names_extreme(re.sub(r"\d\D*+$", "", text)):
         return cell is not first or not cell.heading
-    if not re.match(r"[-+(\[:$£€ ]*+\.?\d", text) or (
-        cell is first and not is_numeric(text) and "range" in cell.heading.lower()
-    ):
+    if not re.match(r"[-+(\[:$£€ ]*+\.?\d", text):
         return False
+    context = split_words(f"{cell.label} {cell.heading}")
+    is_other = (
+        "%" in text
+        or "±" in text
+        or any(kind.search(context) for kind in (_MODEL, _SPREAD, AVERAGE_WORDS, COUNT_WORDS))
+    )
     labels = () if cell is first else (cell.label, first.text[:CELL_CHARS_MAX])
     for name in filter(_names_extreme, (cell.heading, *labels)):
         own = split_words(name)
-        context = split_words(f"{cell.label} {cell.heading}")
-        is_other = "%" in text or "±" in text or any(kind.search(context) for kind in (_MODEL, _SPREAD, AVERAGE_WORDS))
         if "range" in own and not _EXTREME.search(own.replace("range", "")):
-            if (len(read_numbers(text)) > 1 and "%" not in text) or not cell.heading:
-                return True
-        elif has_both or _EXTREME.fullmatch(own) or not (is_other or "(min)" in name):
+            # A range in the first column names a group, such as an age band.
+            is_extreme = not cell.heading or (len(read_numbers(text)) > 1 and "%" not in text and cell is not first)
+        elif own in ("lowest", "highest") or "(min)" in name:
+            is_extreme = is_likely or not (is_other or "(" in text)
+        else:
+            is_plain = bool(_EXTREME.fullmatch(own) or re.search("imum$|^oldest|^youngest", own))
+            is_extreme = is_plain or is_likely or is_single or not is_other
+        if is_extreme:
             return True
     return False
 
@@ -108,6 +129,7 @@ def find_small_groups(
         for row in table.rows:
             is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
             has_size = row.labels in large or is_counted
+            is_row_small = row.labels in small or (not has_size and any((label,) in small for label in row.labels))
             for before, cell in zip([None, *row.cells], row.cells, strict=False):
                 numbers = read_numbers(cell.text)
                 if (
@@ -118,20 +140,17 @@ def find_small_groups(
                 ):
                     continue
                 heading = (normalize_label(cell.heading),)
-                is_listed = (row.labels in small and not is_counted) or heading in small
-                if is_listed or (before in table.masks and AVERAGE_WORDS.search(split_words(cell.heading))):
-                    yield Finding("small-group", cell, "an output has a small or masked count for this group")
-                else:
-                    is_sized = (
-                        has_size or cell.key in sized or heading in large or bool(re.search(r"\bn ?=", heading[0]))
-                    )
-                    yield from _compare_with_real(table, row, cell, real, few, budget, is_sized=is_sized)
+                is_listed = (is_row_small and not is_counted) or heading in small
+                is_listed |= before in table.masks and bool(AVERAGE_WORDS.search(split_words(cell.heading)))
+                is_sized = has_size or cell.key in sized or heading in large or bool(re.search(r"\bn ?=", heading[0]))
+                size: _Size = "small" if is_listed else "large" if is_sized else "unknown"
+                yield from _judge_number(table, row, cell, size, real, few, budget)
         for cell in (cell for line in table.lines for cell in line if not is_numeric(cell.text) and not cell.heading):
             # A sentence such as "severe: mean=41.5 days" has its labels and its number in one cell.
             words = split_words(cell.text[:CELL_CHARS_MAX])
             if cell.row and AVERAGE_WORDS.search(words) and cell not in table.counts and read_numbers(cell.text):
                 row = Row((normalize_label(cell.label), *filter(str.isalpha, words.split())), [cell])
-                yield from _compare_with_real(table, row, cell, real, few, budget, is_sized=False)
+                yield from _judge_number(table, row, cell, "unknown", real, few, budget)
 
 
 def _is_called_count(cell: Cell) -> bool:
@@ -152,10 +171,12 @@ def _sort_groups(
             budget.spend(1 + len(cells))
             counts = [cell for cell in cells if cell in table.counts or cell in table.masks]
             named = list(filter(_is_called_count, counts))
-            if any(max(table.counts.get(cell, [0])) > few for cell in named or counts):
+            # Beside a cell that is called a count, other integers may be sums or medians.
+            counts = [cell for cell in named if "(" not in cell.text] or counts
+            if any(max(table.counts.get(cell, [0])) > few for cell in counts):
                 own_large.add(labels)
                 large |= {labels} if named else set()
-            elif any(labels) and any(cell in table.masks or table.is_small(cell, few) for cell in named or counts):
+            elif any(labels) and any(cell in table.masks or table.is_small(cell, few) for cell in counts):
                 own_small.add(labels)
         # A label that a table repeats, such as "Yes", names several groups.
         small |= own_small - own_large
@@ -182,19 +203,13 @@ def _find_without_spread(table: OutputTable) -> Iterator[Finding]:
                 average = None
 
 
-def _compare_with_real(
-    table: OutputTable,
-    row: Row,
-    cell: Cell,
-    real: Sequence[RealTable] | None,
-    few: int,
-    budget: Budget,
-    *,
-    is_sized: bool,
+def _judge_number(
+    table: OutputTable, row: Row, cell: Cell, shown: _Size, real: Sequence[RealTable] | None, few: int, budget: Budget
 ) -> Iterator[Finding]:
-    """Judge a number by the real group that its labels name. `is_sized` means that an output has the group's size."""
+    """Judge a number by the real group that its labels name, and by the size that the outputs show for that group."""
     number = read_numbers(cell.text)[0]
     labels = [*row.labels, normalize_label(cell.heading)]
+    labels += {normalize_label(cell.label)} - set(labels)
     # R prints several labels with single spaces between them.
     parts = [word for label in labels if " " in label for word in map(normalize_label, label.split()[:8])]
     is_small = is_large = is_named_small = False
@@ -205,22 +220,26 @@ def _compare_with_real(
             sizes = [summary.size for summary in summaries if any(map(number.matches, summary.statistics))]
             is_named_small |= is_certain and 1 <= size <= few and all(label in labels for _, label in group)
             is_small |= bool(number.value) and any(found <= few for found in sizes)
-            is_large |= any(found > few for found in sizes) or size == number.value
+            # A statistic of all rows says nothing about a group that some output shows to be small.
+            if group or shown != "small":
+                is_large |= any(found > few for found in sizes) or size == number.value > few
     words = split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}")
     is_average = bool(AVERAGE_WORDS.search(words))
     is_statistic = is_average or not ((cell in table.counts and "." not in cell.text) or _MODEL.search(words))
     if is_named_small or (is_small and not is_large):
         yield Finding("small-group", cell, f"this group has at most {few} values in the real table")
+    elif shown == "small" and not is_large:
+        yield Finding("small-group", cell, "an output has a small or masked count for this group")
     elif is_statistic and real is None:
         yield Finding("unchecked", cell, "its groups, because the real table is not here, is too large or has changed")
-    elif is_statistic and not (is_large or is_sized):
+    elif is_statistic and shown == "unknown" and not is_large:
         named = (
             counts
             for source in real or ()
             for name, counts in source.frequencies.items()
-            if is_average or table.words.issuperset(split_words(name).split())
+            if is_average or set(split_words(name).split()) <= (set(words.split()) if cell.heading else table.words)
         )
-        if any(counts[number.value] for counts in named):
+        if number.value not in (0, 1) and any(counts[number.value] for counts in named):
             yield Finding("small-group", cell, "this statistic has no count, and equals a person's real value")
         else:
             yield Finding("unchecked", cell, "how many people its statistics describe, so ask for the counts")

@@ -80,8 +80,11 @@ def _list_series(table: OutputTable, budget: Budget) -> Iterator[_Series]:
 
 def _build_series(table: OutputTable, name: tuple[str, ...], cells: Sequence[tuple[str, Cell]]) -> _Series:
     series = _Series(name, [], {})
+    named = {cell for title, cell in cells if cell in table.counts and _TOTAL.search(split_words(title))}
+    largest = max((table.counts[cell][0] for _, cell in cells if cell in table.counts and cell not in named), default=0)
     for title, cell in cells:
-        if cell in table.counts and _TOTAL.search(split_words(title)):
+        # A name such as "total cholesterol" is not enough to make a total.
+        if cell in named and (table.counts[cell][0] > largest or _TOTAL.fullmatch(split_words(title))):
             series.totals[table.counts[cell][0]] = cell
         elif cell in table.counts or is_hidden(cell.text):
             series.parts.append(cell)

@@ -1,0 +1,114 @@
+"""The output checks find small groups, recoverable counts and extremes, with other outputs and the real table."""
+
+import pytest
+
+from quorate.products.requests.client import output_checks
+from quorate.products.requests.client.real_tables import RealTable
+from quorate.products.requests.rules.description import Column, Layout, ReleaseRules, TableForm
+
+COLUMNS = (Column("grade", "text"), Column("ward", "integer"), Column("days", "integer"))
+STAYS = [["mild"] * 30 + ["moderate"] * 20 + ["severe"], ["1", "2"] * 25 + ["2"], [*map(str, range(200, 250)), "231"]]
+MEANS = "grade,mean\nmild,214.5\nmoderate,239.5\nsevere,231.0\n"
+MASKED = "grade,n\nmild,30\nmoderate,20\nsevere,[REDACTED]\n"
+
+
+def check(text, other="", *, has_real=False):
+    name = "a.json" if text.startswith('{"') else "a.csv" if "," in text.split("\n")[0] else "a.txt"
+    real = [RealTable(TableForm(name="t", path="t", layout=Layout("csv"), columns=COLUMNS), STAYS)]
+    contents = {name: text.encode(), "stdout": other.encode()}
+    return output_checks.check_outputs(contents, ReleaseRules(), (), None, real if has_real else None)[name]
+
+
+def locate(checked):
+    return {(flag.rule, flag.row) for flag in checked.flags}
+
+
+@pytest.mark.parametrize(
+    ("text", "other", "row"),
+    [
+        (MASKED + "Total,51\n", "", 4),
+        (MASKED, "ward,n\neast,25\nwest,26\n", 4),
+        (MASKED, "We studied 51 patients.\n", 4),
+        ("grade,n\nsevere,<5\nmild,30\nTotal,31\n", "", 2),
+        ("grade,n\nmild,30\nmoderate,20\nTotal,51\n", "", 4),
+        ("grade,population,alive,dead\nmild,31,30,*\nmoderate,92,50,42\n", "", 2),
+        ("grade,alive,dead\nmild,30,*\nmoderate,50,42\n", "grade,n\nmild,31\nmoderate,92\n", 2),
+        ("what,ill (N=51)\nmen,25\nwomen,26\nmild,50\nsevere,<8\n", "", 5),
+        ("grade,n,%\nmild,30,58.8\nmoderate,20,39.2\nsevere,,2.0\n", "", 4),
+        ("grade,n\nmild,30 (58.8%)\nmoderate,20 (39.2%)\nsevere,<5\n", "", 4),
+        ("grade,n\nmild,3000 (99.97%)\nsevere,<5 (0.03%)\n", "", 3),
+        ("ward,events,years,rate\na,40,800,50.0\nb,90,300,300.0\nc,NA,500,2.0\n", "", 4),
+        ("grade,n\nmild,30\nmoderate,20\n", "grade,n\nmild,29\nmoderate,10\n", 2),
+        ("mild 30\nmoderate 20\nsevere [REDACTED]\nTotal 51\n", "", 3),
+        ("| grade | n |\n|---|---|\n| mild | 30 |\n| severe | <5 |\n| Total | 31 |\n", "", 4),
+        ('{"mild": 30, "severe": "[REDACTED]", "total": 31}', "", 2),
+        ("grade,n\nmild,30\nsevere,[removed]\nTotal,31\n", "", 3),
+    ],
+)
+def test_a_hidden_count_that_can_be_worked_out_is_flagged(text, other, row):
+    assert locate(check(text, other)) == {("revealed", row)}
+
+
+@pytest.mark.parametrize(
+    ("text", "other", "has_real", "row"),
+    [
+        (MEANS, MASKED, False, 4),
+        (MEANS, "grade\nmild      30\nsevere     1\n", False, 4),
+        (MEANS, "", True, 4),
+        ("grade,mean (SD)\nmild,214.5 (8.8)\nsevere,231 (NA)\n", "", False, 3),
+        ("grade,n,mean\nmild,30,214.5\nsevere,<8,231\n", "", False, 3),
+        ("         mean  std\nmild    214.5  8.8\nsevere  231.0  NaN\n", "", False, 3),
+        ("    mild moderate   severe \n   214.5    239.5    231.0 \n", "", True, 2),
+        ("band\nyoung    224.5\nold      231.0\nName: days, dtype: float64\n", "", True, 3),
+        ("The mean of severe cases is 231.0 days\n", "", True, 1),
+    ],
+)
+def test_the_statistic_of_one_person_is_flagged(text, other, has_real, row):
+    assert locate(check(text, other, has_real=has_real)) == {("small-group", row)}
+
+
+@pytest.mark.parametrize(
+    ("text", "row"),
+    [
+        (",count,mean,min,25%,50%,75%,max\nage,51.0,60.2,18,40,61,70,93\n", 2),
+        ("   Min. 1st Qu.  Median \n   18.0    40.5    61.5 \n", 2),
+        ("      age      \n Max.   :93.0  \n", 2),
+        ("what,all\nAge: median (range),61 (18-93)\n", 2),
+        ('what,all\n"Median [Min, Max]","61 [18, 93]"\n', 2),
+        ("what,all\nAge range,18-93\n", 2),
+        ("ward,earliest\neast,2020-03-01\n", 2),
+        ("[1] 200 249\n", 1),
+        ("249\n", 1),
+    ],
+)
+def test_minima_and_maxima_are_flagged(text, row):
+    assert locate(check(text, has_real=True)) == {("extreme", row)}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        MASKED,
+        MASKED + "Total,50\n",
+        MASKED + "Total,55\n",
+        "grade,mean\nmild,214.5\nmoderate,239.5\n",
+        ",min,max\nward,1,2\n",
+        "age range,n\n<5,40\n5-17,52\n",
+        "income,n\nLowest,40\nMiddle,61\nHighest,52\n",
+        "what,n,mean\nclearance (ml/min),51,80.5\nmax heart rate,51,150.5\n",
+        "Signif. codes:  0 '***' 0.001 '**' 0.01 '*' 0.05 '.' 0.1 ' ' 1\n",
+    ],
+)
+def test_safe_outputs_are_not_flagged(text):
+    assert check(text, has_real=True).summarize() == "nothing flagged"
+
+
+def test_what_could_not_be_compared_is_said():
+    assert "the real table is not here" in check(MEANS).not_checked
+    assert "how many people" in check("band,mean\nold,17.25\n", has_real=True).not_checked
+
+
+@pytest.mark.parametrize("limit", ["STEPS_MAX", "COMPARED_CELLS_MAX"])
+def test_a_comparison_that_is_cut_short_says_so(monkeypatch, limit):
+    monkeypatch.setattr(output_checks, limit, 5)
+    assert "too much to compare" in check(MASKED).not_checked
