@@ -93,6 +93,8 @@ def test_minima_and_maxima_are_flagged(text, row):
         MASKED + "Total,55\n",
         "grade,mean\nmild,214.5\nmoderate,239.5\n",
         ",min,max\nward,1,2\n",
+        "     grade ward  days\n1     mild    1 214.0\n2 moderate    1 239.0\n3     mild    2 215.0\n",
+        "        1  2 Sum\n  mild 15 15  30\n",
         "age range,n\n<5,40\n5-17,52\n",
         "income,n\nLowest,40\nMiddle,61\nHighest,52\n",
         "what,n,mean\nclearance (ml/min),51,80.5\nmax heart rate,51,150.5\n",

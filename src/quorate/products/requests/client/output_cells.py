@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
+from itertools import pairwise
 from typing import NamedTuple
 
 CELL_CHARS_MAX = 200
@@ -20,7 +21,7 @@ _NUMERIC_HEADING = re.compile(r"(?:\d*[05]|1|99|2\.5|97\.5) ?%|(?:19|20)\d\d")
 # A printed cell is a number with its percentage, or words with single spaces between them.
 _PRINTED_NUMBER = rf"(?:[-+]?[\d.][\d.,/e+-]*+%?|\*++|NaN|nan|<?NA>?)(?: *+{SHARE}| \([^()]{{1,40}}\))?"
 _PRINTED_CELL = re.compile(
-    rf"{_PRINTED_NUMBER}(?=$|\s\s| [-+.\d])|\S++(?: (?!{_PRINTED_NUMBER}(?:$|\s\s| [-+.\d]))\S++)*"
+    rf"{_PRINTED_NUMBER}(?=$|\s\s| [-+.\d]| Sum$)|\S++(?: (?!{_PRINTED_NUMBER}(?:$|\s\s| [-+.\d]))\S++)*"
 )
 _INTERVAL = re.compile(r"\(-?[\d.]++, ?[\w.-]++\]|\[-?[\d.]++, ?[\w.-]++\)")
 _PRINTED_RULES = re.compile(r"^ *+\[\d++,?\]|[|│\[\]{}]|,(?= )")
@@ -61,13 +62,18 @@ def split_printed(lines: Iterable[tuple[int, str]]) -> Iterator[Lines]:
     """Yield the tables of printed text, in which the cells of a column end at the same position."""
     block: list[list[Cell]] = []
     had_numbers = False
+    width = 0
     for row, line in lines:
         if line.startswith("Signif. codes:"):  # R prints this legend below every model.
             continue
         plain = _INTERVAL.sub(lambda interval: re.sub(r"\W", "_", interval[0]), line)
         plain = re.sub(rf"(?<= )(?:{_MASK})(?! [a-z])", lambda mask: "*" * len(mask[0]), plain)
         plain = _PRINTED_RULES.sub(lambda rule: " " * len(rule[0]), plain).rstrip()
-        found = enumerate(_PRINTED_CELL.finditer(plain), 1)
+        # R puts a single space after the number of a row, and gives all rows the same width.
+        index = re.match(r" *+\d++(?= [^\W\d].* -?[\d.]++ *+$)", plain) if len(line) == width and block else None
+        width = len(line)
+        spans = (0, index.end(), len(plain)) if index else (0, len(plain))
+        found = enumerate((cell for span in pairwise(spans) for cell in _PRINTED_CELL.finditer(plain, *span)), 1)
         cells = [Cell(row, at, cell[0], cell.end() if cell.start() else 0) for at, cell in found]
         numbers = _list_numbers(cells)
         if cells and not numbers:

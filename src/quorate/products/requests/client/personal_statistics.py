@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_numeric, split_words
 from quorate.products.requests.client.output_tables import (
@@ -29,8 +29,25 @@ _MODEL = re.compile(r"\b(coef\w*|estimate|beta|hr|or|rr|odds|ratio|[lu]?ci|p|pr|
 _SPREAD = re.compile(r"\b(sd|std|stdev|stddev|deviation|var|variance|se|sem)\b")
 _NO_SPREAD = r"(?:<?na>?|nan|null|\.|0(?:\.0+)?)"
 _WITHOUT_SPREAD = re.compile(rf"-?[\d.,]++ *+(?:\( *+(?:sd )?{_NO_SPREAD}\)|± ?{_NO_SPREAD})", re.I)
+_Labels = tuple[str, ...]
 _Size = Literal["small", "large", "unknown"]
 _LONE = "this average has no spread, so it seems to be the value of one person or of everyone in its group"
+
+
+class _Statistic(NamedTuple):
+    """A number, the labels of its row, and the size that the outputs show for its group."""
+
+    cell: Cell
+    labels: _Labels
+    shown: _Size
+
+
+class _Bounds(NamedTuple):
+    """The words of a real column's name, its minimum and maximum, and those of the two that only a few rows have."""
+
+    name: set[str]
+    ends: set[float]
+    rare: set[float]
 
 
 def find_extremes(
@@ -38,7 +55,9 @@ def find_extremes(
 ) -> Iterator[Finding]:
     """Yield the minima and maxima, which are known by their names or by the real tables."""
     bounds = [
-        (set(split_words(name).split()), ends, {end for end in ends if source.frequencies[name][end] <= few})
+        _Bounds(
+            set(split_words(name).split()), set(ends), {end for end in ends if source.frequencies[name][end] <= few}
+        )
         for source in real
         for name, ends in source.bounds.items()
     ]
@@ -47,28 +66,32 @@ def find_extremes(
         starts = {word[:3] for name in filter(_names_extreme, names) for word in split_words(name).split()}
         for line in table.lines:
             budget.spend(len(line) * (1 + len(bounds)))
-            shown = {number.value for cell in line for number in read_numbers(cell.text)}
-            for cell in line:
-                values = {number.value for number in read_numbers(cell.text)}
-                if not values or not cell.row:
-                    continue
-                words = set(split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}").split())
-                if _is_named_extreme(cell, line[0], is_likely=starts >= {"min", "max"}, is_single=len(shown) == 1):
-                    if not any(name <= words and values <= set(ends) - rare for name, ends, rare in bounds):
-                        yield Finding("extreme", cell, "this seems to be a minimum or maximum")
-                    continue
-                if COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")) or _is_row_name(cell, line):
-                    continue
-                for name, ends, rare in bounds:
-                    if not (found := values & rare):
-                        continue
-                    # Among many numbers, a short one may equal an extreme by chance, so it needs a second sign.
-                    is_long = any(len(str(value).replace(".", "").strip("-0")) > 4 for value in found)
-                    is_range = values >= set(ends) or shown == set(ends)
-                    is_alone = len(shown) == 1 and (not cell.heading or len(table.lines) < 4)
-                    is_named = name <= (words if cell.heading else table.words)
-                    if is_long or (is_range and ends[1] > 10) or (is_numeric(cell.text) and (is_alone or is_named)):
-                        yield Finding("extreme", cell, "this equals the minimum or maximum of a real column")
+            yield from _find_extremes_in_line(table, line, bounds, is_likely=starts >= {"min", "max"})
+
+
+def _find_extremes_in_line(
+    table: OutputTable, line: Sequence[Cell], bounds: Sequence[_Bounds], *, is_likely: bool
+) -> Iterator[Finding]:
+    shown = {number.value for cell in line for number in read_numbers(cell.text)}
+    for cell in line:
+        values = {number.value for number in read_numbers(cell.text)}
+        if not values or not cell.row:
+            continue
+        words = set(split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}").split())
+        if _is_named_extreme(cell, line[0], is_likely=is_likely, is_single=len(shown) == 1):
+            if not any(name <= words and values <= ends - rare for name, ends, rare in bounds):
+                yield Finding("extreme", cell, "this seems to be a minimum or maximum")
+            continue
+        if COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")) or _is_row_name(cell, line):
+            continue
+        for name, ends, rare in (one for one in bounds if values & one.rare):
+            # Among many numbers, a short one may equal an extreme by chance, so it needs a second sign.
+            is_long = any(len(str(value).replace(".", "").strip("-0")) > 4 for value in values & rare)
+            is_range = (values >= ends or shown == ends) and max(ends) > 10
+            is_alone = len(shown) == 1 and (not cell.heading or len(table.lines) < 4)
+            is_named = name <= (words if cell.heading else table.words)
+            if is_long or is_range or (is_numeric(cell.text) and (is_alone or is_named)):
+                yield Finding("extreme", cell, "this equals the minimum or maximum of a real column")
 
 
 def _is_row_name(cell: Cell, line: Sequence[Cell]) -> bool:
@@ -122,51 +145,54 @@ def find_small_groups(
     """Yield the statistics of groups that some output or a real table shows to have at most `few` people."""
     small, large = _sort_groups(everything, few, budget)
     for table in tables:
-        yield from _find_without_spread(table)
-        # A table that shows a small count is already flagged for it.
-        flagged = {cell.row for cell in table.counts if table.is_small(cell, few)}
-        sized = {cell.key for cell in table.counts if re.fullmatch("n|count", split_words(cell.label))}
         for row in table.rows:
-            is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
-            has_size = row.labels in large or is_counted
-            is_row_small = row.labels in small or (not has_size and any((label,) in small for label in row.labels))
-            for before, cell in zip([None, *row.cells], row.cells, strict=False):
-                numbers = read_numbers(cell.text)
-                if (
-                    not numbers
-                    or not is_numeric(cell.text)
-                    or cell.row in flagged
-                    or (cell in table.counts and (_is_called_count(cell) or not numbers[0].value))
-                ):
-                    continue
-                heading = (normalize_label(cell.heading),)
-                is_listed = (is_row_small and not is_counted) or heading in small
-                is_listed |= before in table.masks and bool(AVERAGE_WORDS.search(split_words(cell.heading)))
-                is_sized = has_size or cell.key in sized or heading in large or bool(re.search(r"\bn ?=", heading[0]))
-                size: _Size = "small" if is_listed else "large" if is_sized else "unknown"
-                yield from _judge_number(table, row, cell, size, real, few, budget)
-        for cell in (cell for line in table.lines for cell in line if not is_numeric(cell.text) and not cell.heading):
-            # A sentence such as "severe: mean=41.5 days" has its labels and its number in one cell.
-            words = split_words(cell.text[:CELL_CHARS_MAX])
-            if cell.row and AVERAGE_WORDS.search(words) and cell not in table.counts and read_numbers(cell.text):
-                row = Row((normalize_label(cell.label), *filter(str.isalpha, words.split())), [cell])
-                yield from _judge_number(table, row, cell, "unknown", real, few, budget)
+            yield from _find_without_spread([(cell.heading, cell) for cell in row.cells])
+        for column in table.columns:
+            yield from _find_without_spread([(cell.label, cell) for _, cell in column])
+        for statistic in _list_statistics(table, small, large, few):
+            yield from _judge_statistic(table, statistic, real, few, budget)
+
+
+def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels], few: int) -> Iterator[_Statistic]:
+    """Yield the numbers that are not plainly counts, except in rows that are already flagged for a small count."""
+    flagged = {cell.row for cell in table.counts if table.is_small(cell, few)}
+    sized = {cell.key for cell in table.counts if re.fullmatch("n|count", split_words(cell.label))}
+    for row in table.rows:
+        is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
+        has_size = row.labels in large or is_counted
+        is_row_small = row.labels in small or (not has_size and any((label,) in small for label in row.labels))
+        for before, cell in zip([None, *row.cells], row.cells, strict=False):
+            is_count = cell in table.counts and (_is_called_count(cell) or not any(table.counts[cell]))
+            if is_count or cell.row in flagged or not (is_numeric(cell.text) and read_numbers(cell.text)):
+                continue
+            heading = (normalize_label(cell.heading),)
+            is_small = (is_row_small and not is_counted) or heading in small
+            is_small |= before in table.masks and bool(AVERAGE_WORDS.search(split_words(cell.heading)))
+            is_sized = (
+                has_size or cell.key in sized or heading in large or re.search(r"\bn ?=", heading[0] + " " + cell.text)
+            )
+            yield _Statistic(cell, row.labels, "small" if is_small else "large" if is_sized else "unknown")
+    for cell in (cell for line in table.lines for cell in line if not is_numeric(cell.text) and not cell.heading):
+        # A sentence such as "severe: mean=41.5 days" has its labels and its number in one cell.
+        words = split_words(cell.text[:CELL_CHARS_MAX])
+        if cell.row and AVERAGE_WORDS.search(words) and cell not in table.counts and read_numbers(cell.text):
+            yield _Statistic(cell, tuple(filter(str.isalpha, words.split())), "unknown")
 
 
 def _is_called_count(cell: Cell) -> bool:
     return "(" in cell.text or bool(COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")))
 
 
-def _sort_groups(
-    tables: Sequence[OutputTable], few: int, budget: Budget
-) -> tuple[set[tuple[str, ...]], set[tuple[str, ...]]]:
+def _sort_groups(tables: Sequence[OutputTable], few: int, budget: Budget) -> tuple[set[_Labels], set[_Labels]]:
     """Return the labels of rows and columns whose counts are all small or masked, and of those with a larger count."""
-    small, large = set(), set()
+    small: set[_Labels] = set()
+    large: set[_Labels] = set()
     for table in tables:
         columns = [
             Row((normalize_label(column[0][1].heading),), [cell for _, cell in column]) for column in table.columns
         ]
-        own_small, own_large = set(), set()
+        own_small: set[_Labels] = set()
+        own_large: set[_Labels] = set()
         for labels, cells in (*table.rows, *columns):
             budget.spend(1 + len(cells))
             counts = [cell for cell in cells if cell in table.counts or cell in table.masks]
@@ -183,32 +209,31 @@ def _sort_groups(
     return small, large - {(), ("",)}
 
 
-def _find_without_spread(table: OutputTable) -> Iterator[Finding]:
-    """Yield the averages whose standard deviation is missing or 0, as that of a single value is."""
-    across = [[(cell.heading, cell) for cell in row.cells] for row in table.rows]
-    down = [[(cell.label, cell) for _, cell in column] for column in table.columns]
-    for line in (*across, *down):
-        average = None
-        for name, cell in line:
-            words = split_words(name)
+def _find_without_spread(cells: Sequence[tuple[str, Cell]]) -> Iterator[Finding]:
+    """Yield the averages of a row or column whose standard deviation is missing or 0, as that of one value is."""
+    average: Cell | None = None
+    for name, cell in cells:
+        words = split_words(name)
+        if AVERAGE_WORDS.search(words):
             values = [number.value for number in read_numbers(cell.text)]
-            if AVERAGE_WORDS.search(words):
-                average = cell if values and values[0] not in (0, 1) else None
-                is_point = len(values) == 3 and len(set(values)) == 1 and values[0] > 15
-                if average and (is_point or _WITHOUT_SPREAD.fullmatch(cell.text)):
-                    yield Finding("small-group", cell, _LONE)
-            elif average and _SPREAD.search(words):
-                if re.fullmatch(_NO_SPREAD + "?", cell.text, re.I):
-                    yield Finding("small-group", average, _LONE)
-                average = None
+            average = cell if values and values[0] not in (0, 1) else None
+            # On a short scale, the quartiles of many people often equal their median.
+            is_point = len(values) == 3 and len(set(values)) == 1 and values[0] > 15
+            if average and (is_point or _WITHOUT_SPREAD.fullmatch(cell.text)):
+                yield Finding("small-group", cell, _LONE)
+        elif average and _SPREAD.search(words):
+            if re.fullmatch(_NO_SPREAD + "?", cell.text, re.I):
+                yield Finding("small-group", average, _LONE)
+            average = None
 
 
-def _judge_number(
-    table: OutputTable, row: Row, cell: Cell, shown: _Size, real: Sequence[RealTable] | None, few: int, budget: Budget
+def _judge_statistic(
+    table: OutputTable, statistic: _Statistic, real: Sequence[RealTable] | None, few: int, budget: Budget
 ) -> Iterator[Finding]:
     """Judge a number by the real group that its labels name, and by the size that the outputs show for that group."""
+    cell, row_labels, shown = statistic
     number = read_numbers(cell.text)[0]
-    labels = [*row.labels, normalize_label(cell.heading)]
+    labels = [*row_labels, normalize_label(cell.heading)]
     labels += {normalize_label(cell.label)} - set(labels)
     # R prints several labels with single spaces between them.
     parts = [word for label in labels if " " in label for word in map(normalize_label, label.split()[:8])]

@@ -161,7 +161,7 @@ def _subtract_from_base(table: OutputTable, column: _Column, mask: Cell, few: in
     budget.spend(len(column))
     shown = [(table.counts[cell][0], row, cell) for row, cell in column if cell in table.counts]
     count, row, cell = max(shown)
-    bases = {}
+    bases: dict[int, Cell] = {}
     for key, share in _list_factors(row, cell, budget).items():
         if share.value > share.error and (key == cell.key or key in _list_percentages(row)):
             base = count / share.value * (100 if share.value > 1 else 1)
