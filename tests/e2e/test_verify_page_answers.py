@@ -37,7 +37,7 @@ def cli(capfd, monkeypatch, tmp_path):
 def internal(cli, tmp_path):
     """The files of a release that still needs its second checker."""
     own = publish(tmp_path, "note\nsecret\n", (did_of_key(load_signing_key()), did_of_key(CHECKER)), 2)
-    request = build_request([own], "clinic/visits.csv", ("table.csv", "kept.csv"))
+    request = build_request([own], "clinic/visits.csv", ("table.csv", "kept.csv"), described=[("kept.csv", "By age")])
     held = hold(request, own, {"table.csv": b"a,n\nx,4711\n"})
     return read_zip(release_files(held, approve(held, "table.csv"), tmp_path / "internal.zip").path)
 
@@ -56,7 +56,7 @@ def seal(files, /, *keys, sealer=None, **changes):
     """Sign the decision anew with these changes, and make it an answer. With a `reason`, it becomes a refusal."""
     decision = json.loads(payload_of(files)) | changes
     if is_refusal := "reason" in changes:
-        decision = {name: decision[name] for name in ("request", "description", "reason")}
+        decision = {name: decision[name] for name in ("request", "description", *changes)}
         files = without(files, "out/")
     files = without(files, "INTERNAL") | {
         "decision.json": sign(REFUSAL_TYPE if is_refusal else RELEASE_TYPE, decision, *keys)
@@ -72,9 +72,12 @@ def test_requests_and_answers_get_the_verdict_of_the_command(cli, internal):
     request = {name: data for name, data in answer.items() if name.startswith(("request", "mock/", "descriptions/"))}
     rerun = answer | {"reruns.json": sign(CONFIRMATION_TYPE, {"release": sha256_of(payload_of(answer))}, KEY)}
     unasked = [{"name": "more.csv", "sha256": sha256_of(b"")}]
+    kept, released, log = ([{"name": name, "text": "No."}] for name in ("kept.csv", "table.csv", "log"))
     good = [answer, refusal, request, rerun]
+    good += [seal(internal, owner, CHECKER, refused=kept), seal(internal, owner, reason="No.", refused=kept)]
     bad = [
         internal,
+        *(seal(internal, owner, CHECKER, refused=notes) for notes in (released, log, kept * 2)),
         seal(internal, owner, owner),
         seal(internal, owner, KEY),
         seal(internal, CHECKER, reason="No."),
@@ -114,4 +117,9 @@ def test_the_page_shows_only_released_files_as_results(internal):
         assert choose(page, packed(seal(internal, owner, reason="Too few patients."))) == "valid"
         assert "This is a refusal" in page.inner_text("#verdict")
         assert "Too few patients." in page.inner_text("#contents")
+        for changes in ({}, {"reason": "No."}):
+            refused = [{"name": "kept.csv", "text": "<b>Round it."}]
+            assert choose(page, packed(seal(internal, owner, CHECKER, refused=refused, **changes))) == "valid"
+            for said in ("kept.csv\n<b>Round it.", "kept.csv: By age"):
+                assert said in page.inner_text("#contents")
         assert (choose(page, packed(internal)), page.inner_text("#contents")) == ("invalid", "")

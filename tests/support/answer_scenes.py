@@ -12,7 +12,7 @@ from quorate.execute.native.editions import OPEN_EDITION
 from quorate.products.requests.client import held_runs
 from quorate.products.requests.client.publishing import publish_draft
 from quorate.products.requests.client.request_files import check_request, name_description_file
-from quorate.products.requests.rules.documents import REQUEST_FORMAT, REQUEST_TYPE, Request, sign_document
+from quorate.products.requests.rules.documents import REQUEST_FORMAT, REQUEST_TYPE, OutputNote, Request, sign_document
 
 DRAFT = """\
 name = "visits"
@@ -36,7 +36,7 @@ def publish(folder, real, checkers=(), threshold=1):
     return publish_draft(folder / "visits.toml", folder / "clinic").own
 
 
-def build_request(owners, mock, asked, script=b"print()"):
+def build_request(owners, mock, asked, script=b"print()", described=()):
     """Return a request to these owners, whose run on the file `mock` claims to have given the outputs `asked`."""
     changes = {"in/study.py": script, "in/visits.csv": Path(mock).read_bytes()}
     changes |= {f"out/{name}": b"mock\n" for name in asked if name != "stdout"}
@@ -46,7 +46,9 @@ def build_request(owners, mock, asked, script=b"print()"):
         lambda recipe: recipe["runtime"].update(edition=OPEN_EDITION.entry()),
     )
     recipe, outcome = sha256_of(bundle["recipe.json"]), sha256_of(bundle["outcome.json"])
-    request = Request(REQUEST_FORMAT, tuple(own.signed.digest for own in owners), recipe, outcome, "why", asked, 2**41)
+    digests = tuple(own.signed.digest for own in owners)
+    notes = tuple(OutputNote(*pair) for pair in described)
+    request = Request(REQUEST_FORMAT, digests, recipe, outcome, "why", asked, 2**41, notes)
     files = {f"mock/{name}": data for name, data in bundle.items()}
     files |= {name_description_file(own.signed.digest): own.signed.to_bytes() for own in owners}
     return check_request(files | {"request.json": sign_document(REQUEST_TYPE, request, KEY).to_bytes()})

@@ -13,7 +13,11 @@ import { groupResults, memberView } from "./results-view.js";
 
 export function reportOnRequest(checked: CheckedRequest, facts: Facts): Report {
   const { request, mock, answer } = checked;
-  const kind = !answer ? "A request" : answer.reason ? "A refusal of a request" : "An answer to a request";
+  const kind = !answer
+    ? "A request"
+    : answer.reason && !answer.refused.size
+      ? "A refusal of a request"
+      : "An answer to a request";
   const roles = listRoles(checked);
   return {
     heading: titleView(`${kind}, with the purpose that the analyst claims`, request.document.purpose),
@@ -47,16 +51,24 @@ export function reportOnRequest(checked: CheckedRequest, facts: Facts): Report {
 
 function findWarning(answer?: Answer): string {
   if (!answer) return "This is a request, not an answer. It ran only on invented data.";
+  if (answer.reason && answer.refused.size) return "This is a refusal of single outputs. It releases nothing.";
   if (answer.reason) return "This is a refusal. The owner releases nothing.";
   // Only a failed run can release its log.
   if (answer.outputs.has(LOG)) return "The run on the real data failed, and gave only its log.";
   return answer.confirmers.length ? "" : "Nobody has rerun it, so the results are the owner's claim.";
 }
 
-function answerCard({ outputs, reason }: Answer, asked: readonly string[]): HTMLElement {
+const row = (term: string, value: string) => [nameElement(term, "dt"), nameElement(value, "dd.sentence")];
+
+function answerCard({ outputs, reason, refused }: Answer, asked: readonly string[]): HTMLElement {
+  const reasons = element(
+    "dl.facts",
+    [...refused].flatMap(([name, text]) => row(name, text)),
+  );
+  if (reason && refused.size) return card("Refused outputs", "The owner's reasons", reasons);
   if (reason) return card("Refusal", "The owner's reason", nameElement(reason, "p.sentence"));
   const names = [...outputs.keys()];
-  const kept = asked.filter((name) => !outputs.has(name));
+  const kept = asked.filter((name) => !outputs.has(name) && !refused.has(name));
   const findFile = (path: string) => outputs.get(path);
   const view = (name: string, isOpen: boolean) =>
     fileView(name, outputs.get(name)!, { isOpen: isOpen || name === STDOUT || name === LOG, isResult: true, findFile });
@@ -66,12 +78,12 @@ function answerCard({ outputs, reason }: Answer, asked: readonly string[]): HTML
     groupResults(names, view),
     names.some((name) => TABLE.test(name)) &&
       element("p.note", "Import a saved table as text, because a spreadsheet may run formulas in it."),
+    refused.size > 0 && [element("h3", "Refused, with the owner's reasons"), reasons],
     kept.length > 0 && [element("h3", "Asked for, but not released"), pagedList(kept, (name) => fileRow(name))],
   );
 }
 
 function requestCard({ request, descriptions, mock, answer }: CheckedRequest): HTMLElement {
-  const row = (term: string, value: string) => [element("dt", term), nameElement(value, "dd.sentence")];
   const data = answer ? [answer.description] : [...descriptions.values()];
   return card(
     "The request",
@@ -82,6 +94,7 @@ function requestCard({ request, descriptions, mock, answer }: CheckedRequest): H
       row("Purpose", request.document.purpose),
       row("Data", data.map(({ name, version }) => `${name}, version ${version}`).join("; ")),
       row("Asks for", request.document.asked.join(", ")),
+      request.document.described.flatMap(({ name, text }) => row("Description", `${name}: ${text}`)),
       row("Analyst", request.signers[0]),
       row("Request id", request.sha256),
     ),

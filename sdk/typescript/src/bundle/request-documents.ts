@@ -47,6 +47,7 @@ const share: Schema<unknown> = (value, place) =>
     : refuse(place, "a number from 0 to 1");
 const name = matching(/^[\p{L}\p{N}_][\p{L}\p{N}_-]{0,63}$/u, "a name");
 const outputName = filled(4096);
+const notes = orDefault(list(object({ name: outputName, text: filled(2000) }), 200), []);
 const remark = optional(text());
 const texts = optional(list(text()));
 const flag = optional(boolean);
@@ -118,6 +119,7 @@ const DOCUMENTS = {
     purpose: filled(2000),
     asked: list(outputName, 200, 1),
     expires_ms: integer(1n, CLOCK_MS_MAX),
+    described: notes,
   }),
   release: object({
     request: digest,
@@ -126,8 +128,9 @@ const DOCUMENTS = {
     outcome: digest,
     files: list(object({ name: outputName, sha256: digest }), Infinity, 1),
     into: text(8000),
+    refused: notes,
   }),
-  refusal: object({ request: digest, description: digest, reason: filled(2000) }),
+  refusal: object({ request: digest, description: digest, reason: filled(2000), refused: notes }),
   answer: object({ format: oneOf("quorate answer 1"), decision: digest, entry: digest }),
   "answer-rerun": object({ release: digest }),
 };

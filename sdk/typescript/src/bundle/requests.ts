@@ -21,6 +21,8 @@ export interface Answer {
   readonly description: DocumentOf<"description">;
   readonly outputs: ReadonlyMap<string, CheckedFile>;
   readonly reason: string;
+  /** The reason for each output that is refused by name. A refusal that has any is only about those outputs. */
+  readonly refused: ReadonlyMap<string, string>;
   readonly checkers: readonly string[];
   readonly confirmers: readonly string[];
 }
@@ -102,6 +104,12 @@ async function checkRequest(left: Listing, facts: Facts): Promise<CheckedRequest
     "it asks for an output twice, or for one that its run did not give",
     REQUEST,
   );
+  const described = document.described.map(({ name }) => name);
+  requireThat(
+    isSelection(described, document.asked),
+    "it describes an output twice, or one that it does not ask for",
+    REQUEST,
+  );
   return { request, descriptions, mock };
 }
 
@@ -124,6 +132,14 @@ async function checkAnswer(left: Listing, { request, descriptions }: CheckedRequ
     "it names a file that was not asked for",
     DECISION,
   );
+  const kept = request.document.asked.filter((name) => !names.includes(name));
+  const refusedNames = about.refused.map(({ name }) => name);
+  requireThat(
+    isSelection(refusedNames, kept),
+    "it refuses a file that it releases, or that was not asked for",
+    DECISION,
+  );
+  const refused = new Map(about.refused.map(({ name, text }) => [name, text]));
   requireThat(left.has(SEAL), "the file is missing, so this is not an answer, and nothing in it is released", SEAL);
   const seal = openDocument(await takeBytes(left, SEAL), SEAL, "answer");
   const isSealed = seal.document.decision === decision.sha256 && same(seal.signers, [description.owner]);
@@ -146,7 +162,7 @@ async function checkAnswer(left: Listing, { request, descriptions }: CheckedRequ
     "the file confirms another release",
     RERUNS,
   );
-  return { description, outputs, reason, checkers, confirmers: reruns?.signers ?? [] };
+  return { description, outputs, reason, refused, checkers, confirmers: reruns?.signers ?? [] };
 }
 
 /** Return who vouches for the file, and as what. The analyst does not vouch for an answer. */

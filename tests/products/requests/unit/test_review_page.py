@@ -172,6 +172,58 @@ async def test_a_second_checker_signs_all_files_or_none_and_the_owner_finishes(m
     assert (list(answer.outputs), len(answer.decision.checkers)) == (["figure.png", "table.csv"], 2)
 
 
+async def test_a_file_is_shown_with_its_description_and_says_if_it_was_not_checked(make_scene):
+    own = make_scene().own
+    request = build_request([own], "clinic/visits.csv", tuple(OUTPUTS), described=[("table.csv", MARKUP)])
+    page = (await (await sign_in(hold(request, own, OUTPUTS))).get("/")).text
+    assert MARKUP not in page
+    assert f"The analyst says {MARKUP}" in words(page, "file-1")
+    assert "refuse it and ask. not checked" in words(page, "file-2")
+    assert "no flags" not in words(page, "file-2")
+    assert "above 7" in words(page, "checklist")
+
+
+async def test_a_file_is_refused_after_a_release_and_a_stale_page_cannot_release_it(make_scene):
+    scene = make_scene()
+    http = await sign_in(scene.held)
+    path = f"{scene.path}/release"
+    stale = await fill_form(http, 1)
+    assert (await http.post(path, data=await fill_form(http, 2))).is_success
+    fields = await fill_form(http) | {"file-2": "later"}
+    assert "gave no reason" in (await http.post(path, data=fields | {"reason-1": ""})).text
+    assert "did not choose Refuse" in (await http.post(path, data=stale | {"reason-1": "No."})).text
+    assert (await http.post(path, data=fields | {"reason-1": "Round it."})).is_success
+    assert open_answer(next(Path.cwd().glob("*-2.zip"))).decision.refused == {"table.csv": "Round it."}
+    assert "Still undecided: drawing.svg, stdout" in words((await http.get("/")).text)
+    assert "table.csv was refused" in (await http.post(path, data=stale)).text
+    assert (await http.post(path, data=stale | {"overrule-1": "on"})).is_success
+
+
+async def test_files_that_were_not_produced_are_refused_with_the_others(make_scene):
+    own = make_scene().own
+    held = hold(build_request([own], "clinic/visits.csv", ("absent.csv", "table.csv")), own, OUTPUTS)
+    http = await sign_in(held)
+    assert "absent.csv" in words((await http.get("/")).text, "absent")
+    fields = await fill_form(http) | {"reason-1": "No."}
+    assert (await http.post(f"/requests/{held.id}/release", data=fields)).is_error
+    assert (await http.post(f"/requests/{held.id}/release", data=fields | {"reason-absent": "No."})).is_success
+    assert list(read_record()[0].decision.refused) == ["absent.csv", "table.csv"]
+
+
+async def test_the_owner_rewords_the_reason_of_a_second_checker(make_scene):
+    scene = make_scene(threshold=2)
+    await (http := await sign_in(scene.held)).post(f"{scene.path}/release", data=await fill_form(http, 1, 2))
+    http = await sign_in(next(Path.cwd().glob("*.zip")))
+    scene.become("second")
+    fields = await fill_form(http, 1) | {"reason-2": "Group b has 3."}
+    assert "Your reasons are in" in (await http.post("/sign", data=fields)).text
+    assert (await http.post("/refuse", data=fields)).is_error
+    scene.become("owner")
+    assert "A checker has refused this file: Group b has 3." in words((await http.get("/")).text, "file-2")
+    assert (await http.post("/refuse", data=fields | {"reason-2": "Round it."})).is_success
+    assert [entry.decision.refused for entry in read_record()] == [{"table.csv": "Round it."}]
+
+
 async def test_rows_that_do_not_fit_are_announced_and_flagged_rows_stay(make_scene, monkeypatch):
     monkeypatch.setattr(previews, "CELLS_MAX", 6)
     http = await sign_in(make_scene().held)

@@ -29,6 +29,7 @@ from quorate.files.file_formatting import some
 from quorate.model.units import HOUR_MS
 from quorate.products.requests.client.admission import list_unknown_wheels, require_equal_tables, require_only_mocks
 from quorate.products.requests.client.output_checks import check_unread
+from quorate.products.requests.client.output_notes import build_notes, parse_notes
 from quorate.products.requests.client.published import Published, read_published
 from quorate.products.requests.client.real_runs import refuse_downloads
 from quorate.products.requests.client.request_files import (
@@ -52,6 +53,7 @@ app = App(
     name="new",
     help_epilogue=epilogue(
         'quorate request new clinic/ study.py --purpose "sugar by age" --out request.zip\n'
+        'quorate request new clinic/ study.py --purpose "risk" --describe "n.csv=Patients by age" --out request.zip\n'
         'quorate request new north/ south/ fit.R --purpose "risk" --ask fit.csv --out request.zip',
         errors.InvalidField,
         errors.PolicyRefused,
@@ -72,6 +74,8 @@ class RequestOptions:
     """The zip file to write."""
     ask: tuple[str, ...] = ()
     """An output that you ask for, or stdout (default: all). Repeatable."""
+    describe: tuple[str, ...] = ()
+    """Tell the checkers what an output shows, and how many people are behind its numbers: NAME=TEXT. Repeatable."""
     days: int = 90
     """The number of days until the request expires."""
     results: Path | None = None
@@ -132,6 +136,8 @@ class _RequestMaker(BundleMaker):
     def write_request(self, first: FirstRun, output: OutputOptions) -> dict[str, Any]:
         """Confirm the run, and write the request. Return the fields for --json."""
         asked = self._choose_outputs(first.ran)
+        described = parse_notes(self._wanted.describe, asked, "describe")
+        notes = build_notes(described, asked, "describe")
         self.publish(first)
         with open_bundle(self._path) as bundle:
             files = {BUNDLE_FOLDER + name: bundle.read(name) for name in bundle.contents}
@@ -143,6 +149,7 @@ class _RequestMaker(BundleMaker):
             purpose=self._wanted.purpose,
             asked=asked,
             expires_ms=bundle.recipe.clock_ms + self._wanted.days * 24 * HOUR_MS,
+            described=notes,
         )
         files[REQUEST_FILE] = documents.sign_document(documents.REQUEST_TYPE, request, self._key).to_bytes()
         files |= {name_description_file(owner.signed.digest): owner.signed.to_bytes() for owner in self._owners}
@@ -155,11 +162,13 @@ class _RequestMaker(BundleMaker):
             for said in dict.fromkeys(advise_on_types(asked, owner.description.rules) for owner in self._owners):
                 if said:
                     render.note_field("note", said)
+            if bare := [name for name in asked if name not in described]:
+                render.note_field("note", f"checkers get no description of {some(bare)}; add --describe NAME=TEXT")
             shown = [file.path for file in (*opened.report.code, *opened.report.data)]
             render.note_field("signed", f"as {opened.analyst}; the owner can read {some(shown)}")
             render.note_field("request", f"{self._wanted.out} ran on the mock data; it asks for {some(asked)}")
         facts = {"path": str(self._wanted.out), "digest": opened.sha256, "analyst": opened.analyst, "asked": asked}
-        return {"request": facts | {"unknown_packages": unknown}}
+        return {"request": facts | {"unknown_packages": unknown, "described": described}}
 
     def _choose_outputs(self, ran: RanHere) -> tuple[str, ...]:
         result = ran.elements[0]
@@ -230,6 +239,10 @@ def _require_valid_options(wanted: RequestOptions) -> None:
     if not (purpose.strip() and is_text and len(purpose) <= documents.PURPOSE_CHARACTERS_MAX):
         limit = f"1 to {documents.PURPOSE_CHARACTERS_MAX:,} characters"
         raise errors.InvalidField("the purpose is empty, too long or not UTF-8", field="purpose", limit=limit)
+    for word in wanted.describe:
+        if not word.partition("=")[2].strip() or not word.isprintable():
+            said = f"{word[:80]!r} is not a name and one line of text"
+            raise errors.InvalidField(said, field="describe", fix='write it like "table.csv=Patients by age group"')
     if not 1 <= wanted.days <= DAYS_MAX:
         raise errors.InvalidField(f"{wanted.days} days are out of range", field="days", limit=f"1 to {DAYS_MAX}")
     key = load_signing_key()

@@ -1,7 +1,7 @@
 """`quorate request release`, `refuse` and `list`: the checkers' decisions, and the record of them."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -14,16 +14,20 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import render
 from quorate.cli.verify_request import refuse_options
+from quorate.files.file_formatting import some
 from quorate.products.requests.cli.running import DIGEST_CHARACTERS, require_approval
 from quorate.products.requests.cli.sites import NO_SUM, SumOptions, release_into
 from quorate.products.requests.client import answers
-from quorate.products.requests.client.answer_files import OpenedAnswer, name_member
+from quorate.products.requests.client.admission import read_descriptions
+from quorate.products.requests.client.answer_files import DECISION_FILE, OpenedAnswer, name_member
 from quorate.products.requests.client.held_checks import check_held
 from quorate.products.requests.client.held_runs import HeldRun, list_held, open_held
 from quorate.products.requests.client.output_checks import OutputCheck, find_formulas
+from quorate.products.requests.client.output_notes import parse_notes
 from quorate.products.requests.client.published import list_published
-from quorate.products.requests.client.record import Entry, pack_record, read_record
-from quorate.products.requests.client.request_files import open_request
+from quorate.products.requests.client.record import Entry, list_decisions, pack_record, read_record
+from quorate.products.requests.client.request_files import check_request, read_members
+from quorate.products.requests.rules.documents import index_notes
 from quorate.publishing.signing_key import load_signing_key
 from quorate.texts.strict_parsers import time_text
 
@@ -31,6 +35,7 @@ release_app = App(
     name="release",
     help_epilogue=epilogue(
         "quorate request release 7c1e figure.png stdout --out answer.zip\nquorate request release INTERNAL-answer.zip\n"
+        'quorate request release 7c1e stdout --refuse "table.csv=Use wider age groups."\n'
         "quorate request release 7c1e sums.csv --into average.proposal",
         errors.BadProposal,
         errors.RevealingPlan,
@@ -44,13 +49,15 @@ release_app = App(
 refuse_app = App(
     name="refuse",
     help_epilogue=epilogue(
-        'quorate request refuse 7c1e "The groups are too small."\nquorate request refuse request.zip "No contract."',
+        'quorate request refuse 7c1e "The groups are too small."\nquorate request refuse request.zip "No contract."\n'
+        'quorate request refuse 7c1e "Use wider age groups." --file table.csv',
         errors.PolicyRefused,
     ),
 )
 list_app = App(
     name="list", help_epilogue=epilogue("quorate request list\nquorate request list --out record.zip", errors.BadBundle)
 )
+_SIGNS_IN_PLACE = "a further checker signs the file in place, and the owner writes the answer"
 OutFile = Annotated[Path | None, Parameter(help="The answer to write (default: answer-REQUEST.zip).")]
 
 
@@ -61,6 +68,13 @@ def release(
     *names: Annotated[str, Parameter(help="The outputs to release: files, stdout, or the log of a failed run.")],
     out: OutFile = None,
     digest: Annotated[str, Parameter(help="Sign the INTERNAL file without being asked, if it has this digest.")] = "",
+    refuse: Annotated[
+        tuple[str, ...],
+        Parameter(help="Tell the analyst why an output stays: NAME=REASON. Repeatable.", show_default=False),
+    ] = (),
+    despite_refusal: Annotated[
+        tuple[str, ...], Parameter(help="Release this output although it was refused. Repeatable.", show_default=False)
+    ] = (),
     sums: SumOptions = NO_SUM,
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -71,38 +85,65 @@ def release(
     """
     if not (run.isalnum() and sums.into):
         refuse_options(sums.list_given(), "this option applies only to the id of a held run, together with --into")
+    if refuse and (sums.into or not names):
+        said = "--refuse applies only beside outputs of a held run that you release to the analyst"
+        raise errors.ContradictoryOptions(said, field="refuse", fix="use quorate request refuse with --file")
     if not run.isalnum():
         if names:
             said = "the INTERNAL file already names its outputs"
             raise errors.ContradictoryOptions(said, field="file", fix="omit the names")
-        return _continue_release(Path(run), out, digest, output)
+        return _continue_release(Path(run), out, digest, despite_refusal, output)
     refuse_options(["digest"] if digest else [], "--digest applies only to an INTERNAL file")
     held = open_held(run)
     if sums.into:
         refuse_options(["out"] if out else [], "--into writes no answer")
-        return release_into(held, names, sums, output)
+        return release_into(held, names, sums, despite_refusal, output)
     shown = {name: held.outputs[name].sha256 if name in held.outputs else "" for name in names}
     checks = {name: check for name, check in check_held(held).items() if name in names}
-    decision = answers.release_files(held, shown, out or answers.name_answer(held.facts.request_sha256))
-    return _print_decision(decision, _describe_checks(checks, {name: held.read_output(name) for name in names}), output)
+    refused = parse_notes(refuse, held.request.request.asked, "refuse")
+    decision = answers.release_files(held, shown, out, refused=refused, despite_refusal=despite_refusal)
+    _warn_of_refused_request(held.facts.request_sha256, output)
+    summaries = _describe_checks(checks, {name: held.read_output(name) for name in names})
+    return _print_decision(decision, summaries, refused, output)
 
 
 @refuse_app.default
 def refuse(
-    run: Annotated[str, Parameter(help="The id of a held run, or the file of a request.")],
+    run: Annotated[str, Parameter(help="The id of a held run, the file of a request, or an INTERNAL file.")],
     reason: Annotated[str, Parameter(help="What the analyst is told. It must reveal nothing of the data.")],
     /,
     *,
+    file: Annotated[
+        tuple[str, ...],
+        Parameter(help="Refuse only this output (default: the whole request). Repeatable.", show_default=False),
+    ] = (),
     out: OutFile = None,
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Write a signed refusal for the analyst. It does not show whether the script was run, or whether it failed."""
-    request = open_held(run).request if run.isalnum() else open_request(Path(run))
+    """Write a signed refusal for the analyst. It does not show whether the script was run, or whether it failed.
+
+    With --file, it also works after other outputs were released. A further checker passes the INTERNAL file, and
+    returns it to the owner with the reason in it.
+    """
+    refused = dict.fromkeys(file, reason)
+    if run.isalnum():
+        held = open_held(run)
+        decision = answers.refuse_files(held, refused, out) if file else answers.refuse_request(held, reason, out)
+        return _print_decision(decision, {}, refused, output)
+    members = read_members(Path(run))
+    draft = answers.open_internal(Path(run)) if DECISION_FILE in members else None
+    if draft and did_of_key(load_signing_key()) != draft.decision.description.owner:
+        refuse_options(["out"] if out else [], _SIGNS_IN_PLACE)
+        refused = refused or dict.fromkeys(draft.outputs, reason)
+        answers.object_to_files(Path(run), draft.decision.text.digest, refused)
+        line = render.printable(f"waiting  your reason is in {run}; return it to the owner, who tells the analyst")
+        return output.answer({"path": run, "recorded": False, "refused": refused}, line)
+    request = draft.request if draft else check_request(members)
     own = [own.signed.digest for own in list_published() if own.signed.digest in request.request.descriptions]
     if not own:
         raise errors.UnknownData("the request is for no description that you have published", field="request")
-    decision = answers.write_refusal(request, own[0], reason, out or answers.name_answer(request.sha256))
-    return _print_decision(decision, {}, output)
+    decision = answers.write_refusal(request, own[0], refused or reason, out)
+    return _print_decision(decision, {}, refused, output)
 
 
 @list_app.default
@@ -123,10 +164,10 @@ def list_record(
     entries = [describe_entry(entry) for entry in record]
     held = [_describe_held(run, record) for run in list_held()]
     rows = [
-        (one["time"], ", ".join(one["tables"]), one["analyst"], one["purpose"], _summarize_entry(one))
-        for one in entries
+        (one["time"], ", ".join(one["tables"]), one["analyst"], one["purpose"], summarize(one))
+        for listed, summarize in ((entries, _summarize_entry), (held, _summarize_held))
+        for one in listed
     ]
-    rows += [(one["time"], "", one["analyst"], "", f"held as {one['id']}, {one['state']}") for one in held]
     cells = ([render.printable(cell) for cell in row] for row in rows)
     titles = ("time", "tables", "analyst", "purpose", "decision")
     return output.table({"entries": entries, "held": held}, titles, cells, "No request has been run or answered.")
@@ -149,27 +190,51 @@ def describe_entry(entry: Entry) -> dict[str, Any]:
         "files": [{"name": file.name, "sha256": file.sha256} for file in decision.files],
         "into": decision.into,
         "reason": decision.reason,
+        "refused": decision.refused,
         "checkers": decision.checkers,
     }
 
 
-def _summarize_entry(entry: Mapping[str, Any]) -> str:
-    if not entry["files"]:
-        return f"refused: {entry['reason']}"
-    names = ", ".join(file["name"] for file in entry["files"])
-    return f"released {names}" + (f" into {entry['into']}" if entry["into"] else "")
+def _summarize_entry(facts: Mapping[str, Any]) -> str:
+    parts = [f"refused {name}: {reason}" for name, reason in facts["refused"].items()]
+    if names := ", ".join(file["name"] for file in facts["files"]):
+        parts.insert(0, f"released {names}" + (f" into {facts['into']}" if facts["into"] else ""))
+    return "; ".join(parts) or f"refused: {facts['reason']}"
 
 
-def _describe_held(held: HeldRun, record: list[Entry]) -> dict[str, str]:
+def _summarize_held(facts: Mapping[str, Any]) -> str:
+    left = facts["undecided"] if facts["state"] != "undecided" else []
+    return f"held as {facts['id']}, {facts['state']}" + (f"; undecided: {some(left)}" if left else "")
+
+
+def _describe_held(held: HeldRun, record: list[Entry]) -> dict[str, Any]:
     facts = held.facts
     about = [entry.decision for entry in record if entry.decision.document.request == facts.request_sha256]
-    state = "its request was refused" if about and not about[-1].files else "undecided"
-    state = "released" if any(answers.is_release_of(decision, held) for decision in about) else state
-    time = time_text(facts.ran_ms // 1000 * 1000)
-    return {"id": held.id, "time": time, "analyst": facts.analyst, "request": facts.request_sha256, "state": state}
+    state = "undecided"
+    if any(answers.is_release_of(decision, held) for decision in about):
+        state = "released"
+    elif about and not about[-1].files:
+        state = "files were refused" if about[-1].refused else "its request was refused"
+    described = {
+        "id": held.id,
+        "time": time_text(facts.ran_ms // 1000 * 1000),
+        "analyst": facts.analyst,
+        "request": facts.request_sha256,
+        "state": state,
+    }
+    try:
+        request = held.request
+        description = read_descriptions(request)[facts.description_sha256]
+    except errors.QuorateError as fault:  # one damaged run must not hide the record
+        return {**described, "tables": [], "purpose": f"(unreadable: {fault.message})", "undecided": []}
+    tables = [table.name for table in description.tables]
+    undecided = answers.list_undecided(held, record)
+    return {**described, "tables": tables, "purpose": request.request.purpose, "undecided": undecided}
 
 
-def _continue_release(path: Path, out: Path | None, digest: str, output: OutputOptions) -> int:
+def _continue_release(
+    path: Path, out: Path | None, digest: str, despite_refusal: Sequence[str], output: OutputOptions
+) -> int:
     """Finish the release in an internal file if the user is the owner, and else sign it as a further checker."""
     draft = answers.open_internal(path)
     checks = _describe_checks(draft.check_outputs(), draft.outputs)
@@ -181,9 +246,12 @@ def _continue_release(path: Path, out: Path | None, digest: str, output: OutputO
         name = (
             path.name.removeprefix(answers.INTERNAL_PREFIX) if is_named else answers.name_answer(draft.request.sha256)
         )
-        return _print_decision(answers.finish_release(path, out or path.parent / name), checks, output)
-    refuse_options(["out"] if out else [], "a further checker signs the file in place, and the owner writes the answer")
-    if not digest:
+        decision = answers.finish_release(path, out or path.parent / name, despite_refusal=despite_refusal)
+        _warn_of_refused_request(draft.request.sha256, output)
+        return _print_decision(decision, checks, draft.decision.refused, output)
+    refuse_options(["despite-refusal"] if despite_refusal else [], "only the owner can overrule a refusal")
+    refuse_options(["out"] if out else [], _SIGNS_IN_PLACE)
+    if not digest and not draft.objections:
         require_approval(
             f"Release these files about {draft.decision.description.name}?",
             lambda: _print_draft(path, draft, checks),
@@ -191,7 +259,17 @@ def _continue_release(path: Path, out: Path | None, digest: str, output: OutputO
             field="digest",
             fix=f"look at its files, and then add --digest {draft.decision.text.digest[:DIGEST_CHARACTERS]}",
         )
-    return _print_decision(answers.countersign(path, draft.decision.text.digest), checks, output)
+    return _print_decision(
+        answers.countersign(path, draft.decision.text.digest), checks, draft.decision.refused, output
+    )
+
+
+def _warn_of_refused_request(request_sha256: str, output: OutputOptions) -> None:
+    """Remind the owner of a refusal of the whole request, which may mean "not yet" and so prevents no release."""
+    for entry in [] if output.json else list_decisions(request_sha256):
+        if not (entry.decision.files or entry.decision.refused):
+            said = f"you refused this whole request on {entry.time[:10]}: {entry.decision.reason}"
+            render.note_field("WARNING", render.printable(said))
 
 
 def _print_draft(path: Path, draft: OpenedAnswer, checks: Mapping[str, str]) -> None:
@@ -199,8 +277,13 @@ def _print_draft(path: Path, draft: OpenedAnswer, checks: Mapping[str, str]) -> 
     render.note_field("from", f"{decision.analyst}: {decision.request.purpose}")
     render.note_field("to", decision.into or "the analyst")
     render.note_field("files", f"{', '.join(map(name_member, draft.outputs))}; unpack {path} to look at them")
+    described = index_notes(decision.request.described)
     for name, text in checks.items():
+        if name in described:
+            render.note_field("output", render.printable(f"{name}, says the analyst: {described[name]}"))
         render.note_field("check", f"{name}: {text}")
+    for name, reason in decision.refused.items():
+        render.note_field("refused", render.printable(f"{name}, and the analyst is told: {reason}"))
     render.note_field("note", "the checks only advise: a script can hide rows in any output")
 
 
@@ -211,9 +294,12 @@ def _describe_checks(checks: Mapping[str, OutputCheck], contents: Mapping[str, b
     }
 
 
-def _print_decision(decision: answers.Decision, checks: Mapping[str, str], output: OutputOptions) -> int:
+def _print_decision(
+    decision: answers.Decision, checks: Mapping[str, str], refused: Mapping[str, str], output: OutputOptions
+) -> int:
     lines = [
         *(f"check    {name}: {text}" for name, text in checks.items()),
+        *(f"refused  {name}: {reason}" for name, reason in refused.items()),
         *([f"opening  {decision.opening} stays here; only a rerun needs it"] if decision.opening else []),
         f"{'recorded' if decision.entry else 'waiting '} {decision.describe_next_step()}",
     ]
@@ -221,4 +307,4 @@ def _print_decision(decision: answers.Decision, checks: Mapping[str, str], outpu
         name: str(path) if path else None for name, path in (("path", decision.path), ("opening", decision.opening))
     }
     state = {"recorded": bool(decision.entry), "entry": decision.entry, "missing": decision.missing, "checks": checks}
-    return output.answer({**facts, **state}, *map(render.printable, lines))
+    return output.answer({**facts, **state, "refused": refused}, *map(render.printable, lines))

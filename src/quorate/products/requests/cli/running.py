@@ -30,6 +30,7 @@ from quorate.products.requests.client.admission import (
     read_descriptions,
     stamp_real_tables,
 )
+from quorate.products.requests.client.checklist import build_checklist
 from quorate.products.requests.client.held_checks import check_held
 from quorate.products.requests.client.held_runs import (
     HeldRun,
@@ -39,9 +40,11 @@ from quorate.products.requests.client.held_runs import (
     list_held,
     open_held,
 )
-from quorate.products.requests.client.published import OwnDescription
+from quorate.products.requests.client.published import OwnDescription, find_published
+from quorate.products.requests.client.record import read_record
+from quorate.products.requests.client.refusals import find_held_refusals
 from quorate.products.requests.client.request_files import OpenedRequest, open_request
-from quorate.products.requests.rules.documents import LOG_NAME
+from quorate.products.requests.rules.documents import LOG_NAME, index_notes
 from quorate.texts.strict_parsers import time_text
 
 DIGEST_CHARACTERS = 32
@@ -50,7 +53,7 @@ CHECKS_SHOWN = 8
 show_app = App(
     name="show",
     help_epilogue=epilogue(
-        "quorate request show request.zip\nquorate request show request.zip --code\nquorate request show 7c1e",
+        "quorate request show request.zip\nquorate request show request.zip --code\nquorate request show 7c1e --checks",
         errors.BadBundle,
         errors.UnreadableFile,
     ),
@@ -101,12 +104,16 @@ def show(
     *,
     code: Annotated[bool, Parameter(help="Print the code, with invisible characters escaped.")] = False,
     diff: Annotated[bool, Parameter(help="Print what has changed since this analyst's last request.")] = False,
+    checks: Annotated[bool, Parameter(help="Print the flags of a held run, and the checklist for checkers.")] = False,
     out: Annotated[Path | None, Parameter(help="Save the code and the other files in this directory.")] = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Show who asks for what, with which code. Nothing is run."""
     held = open_held(request) if request.isalnum() and not os.path.lexists(request) else None
     opened = held.request if held else open_request(Path(request))
+    if checks and not held:
+        said = "only a held run has outputs to check"
+        raise errors.ContradictoryOptions(said, field="checks", fix="pass the id that quorate request run prints")
     facts = _describe_request(opened, held)
     saved = save_files(opened.bundle.read_inputs(), destination(out).folder) if out else []
     if not held:
@@ -119,7 +126,9 @@ def show(
     if saved:
         _say("saved", f"{render.plural(len(saved), 'file')} in {out}")
     if held:
-        _print_held(held)
+        _print_held(held, is_detailed=checks)
+    else:
+        _print_descriptions(facts["described"])
     for path, text in facts["code"].items() if code else ():
         _say("file", path)
         _print_lines(f"{number:>5}  {line}" for number, line in enumerate(text.removesuffix("\n").split("\n"), 1))
@@ -225,6 +234,7 @@ def _describe_request(opened: OpenedRequest, held: HeldRun | None) -> dict[str, 
         "purpose": request.purpose,
         "for": [{"name": one.name, "version": one.version} for one in read_descriptions(opened).values()],
         "asked": request.asked,
+        "described": index_notes(request.described),
         "expires": time_text(request.expires_ms // 1000 * 1000),
         "steps": report.steps,
         "variables": report.variables,
@@ -261,7 +271,11 @@ def _print_request(opened: OpenedRequest, facts: dict[str, Any], say: Callable[[
 def _describe_held(held: HeldRun) -> dict[str, Any]:
     outputs = [{"name": one.name, "sha256": one.sha256, "size_bytes": one.size_bytes} for one in held.facts.outputs]
     checks = {
-        name: {"summary": check.summarize(), "flags": [flag.message for flag in check.flags]}
+        name: {
+            "summary": check.summarize(),
+            "flags": [flag.message for flag in check.flags],
+            "not_checked": check.not_checked,
+        }
         for name, check in check_held(held).items()
     }
     return {
@@ -270,10 +284,21 @@ def _describe_held(held: HeldRun) -> dict[str, Any]:
         "failure": held.facts.failure,
         "outputs": outputs,
         "checks": checks,
+        "checklist": _build_held_checklist(held),
+        "refusals": find_held_refusals(read_record(), held),
     }
 
 
-def _print_held(held: HeldRun) -> None:
+def _build_held_checklist(held: HeldRun) -> tuple[str, ...]:
+    return build_checklist(find_published(held.facts.description_sha256).description.rules)
+
+
+def _print_descriptions(described: dict[str, str]) -> None:
+    for name, text in described.items():
+        _say("output", f"{name}, says the analyst: {text}")
+
+
+def _print_held(held: HeldRun, *, is_detailed: bool = False) -> None:
     asked = held.request.request.asked
     _say("held", f"{some(sorted(held.outputs))}, in {held.folder}; nothing has left")
     if held.facts.failure:
@@ -283,13 +308,35 @@ def _print_held(held: HeldRun) -> None:
         return
     if absent := [name for name in asked if name not in held.outputs]:
         _say("absent", f"the real run did not give {some(absent)}")
-    checks = sorted(check_held(held).items(), key=lambda pair: not pair[1].flags)
-    for name, check in checks[:CHECKS_SHOWN]:
-        _say("check", f"{name}: {check.summarize()}")
-    if others := checks[CHECKS_SHOWN:]:
-        flagged = sum(bool(check.flags) for _, check in others)
-        _say("check", f"{render.plural(len(others), 'more output')}, {flagged} with flags; --json lists all")
+    _print_checks(held, is_detailed)
+    for said in find_held_refusals(read_record(), held).values():
+        _say("refused", said)
+    if is_detailed:
+        for statement in _build_held_checklist(held):
+            _say("confirm", statement)
+    else:
+        _say("note", f"the checks only advise; quorate request show {held.id} --checks prints the checklist")
     _say("next", f"quorate request review {held.id}, or quorate request release {held.id} FILE... --out answer.zip")
+
+
+def _print_checks(held: HeldRun, is_detailed: bool) -> None:
+    described = index_notes(held.request.request.described)
+    checks = sorted(check_held(held).items(), key=lambda pair: (not pair[1].flags, not pair[1].not_checked))
+    count = len(checks) if is_detailed else CHECKS_SHOWN
+    for name, check in checks[:count]:
+        if name in described:
+            _print_descriptions({name: described[name]})
+        _say("check", f"{name}: {check.summarize()}")
+        messages = list(dict.fromkeys(flag.message for flag in check.flags)) if is_detailed else []
+        for message in messages[:CHECKS_SHOWN]:
+            _say("", message)
+        if messages[CHECKS_SHOWN:]:
+            _say("", f"and {len(messages) - CHECKS_SHOWN:,} more; --json lists all")
+    if others := checks[count:]:
+        flagged = sum(bool(check.flags) for _, check in others)
+        unchecked = sum(bool(check.not_checked) for _, check in others)
+        more = render.plural(len(others), "more output")
+        _say("check", f"{more}, {flagged} with flags and {unchecked} not checked; --json lists all")
 
 
 def _say(name: str, text: str) -> None:

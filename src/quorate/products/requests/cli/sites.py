@@ -41,7 +41,9 @@ class SumOptions:
 NO_SUM = SumOptions()
 
 
-def release_into(held: HeldRun, names: Sequence[str], options: SumOptions, output: OutputOptions) -> int:
+def release_into(
+    held: HeldRun, names: Sequence[str], options: SumOptions, despite_refusal: Sequence[str], output: OutputOptions
+) -> int:
     """Sign the release of one file into a sum. Its shares leave only after all signatures and the record's entry."""
     assert options.into is not None
     wait_s = WAIT_S if options.wait is None else options.wait
@@ -67,7 +69,9 @@ def release_into(held: HeldRun, names: Sequence[str], options: SumOptions, outpu
             _ask_approval(name, secure_sum)
     # Nothing is written to this path. It only names the internal file, if more checkers must sign.
     place = Path(f"sum-{held.id}-{secure_sum.proposal[:8]}.zip")
-    decision = answers.release_files(held, {name: sha256_of(content)}, place, into=target)
+    decision = answers.release_files(
+        held, {name: sha256_of(content)}, place, into=target, despite_refusal=despite_refusal
+    )
     job = ""
     line = f"waiting  {decision.describe_next_step()}; then put that file back, and repeat this command"
     if decision.entry:

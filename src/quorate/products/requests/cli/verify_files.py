@@ -27,7 +27,7 @@ from quorate.products.requests.client.output_checks import find_formulas
 from quorate.products.requests.client.published import read_description
 from quorate.products.requests.client.record import check_record
 from quorate.products.requests.client.request_files import OpenedRequest, check_request, read_members
-from quorate.products.requests.rules.documents import LOG_NAME
+from quorate.products.requests.rules.documents import LOG_NAME, index_notes
 
 audit_app = App(
     name="audit",
@@ -119,7 +119,13 @@ def _examine_request(opened: OpenedRequest) -> _Finding:
     sentence = f"a request, not an answer: {'; '.join(opened.report.steps)} ran only on the mock data of {names}"
     lines = [("analyst", opened.analyst), ("purpose", request.purpose), ("asks for", ", ".join(request.asked))]
     facts = {"kind": "request", "request": opened.sha256, "analyst": opened.analyst, "purpose": request.purpose}
-    return _Finding(sentence, "", [opened.analyst], lines, facts | {"asked": request.asked})
+    return _Finding(
+        sentence,
+        "",
+        [opened.analyst],
+        lines,
+        facts | {"asked": request.asked, "described": index_notes(request.described)},
+    )
 
 
 def _examine_answer(answer: OpenedAnswer) -> _Finding:
@@ -134,10 +140,14 @@ def _examine_answer(answer: OpenedAnswer) -> _Finding:
     has_failed = LOG_NAME in answer.outputs  # only a failed run can release its log
     sentence = f"{run} (withheld) {'FAILED, and gave only its' if has_failed else 'gave'} {', '.join(answer.outputs)}"
     sentence += f"; not released: {', '.join(withheld)}" if withheld else ""
+    if not is_release:
+        what = f"refuses {', '.join(decision.refused)}" if decision.refused else "releases nothing"
+        sentence = f"a refusal: the owner {what} of {run}"
     formulas = [name for name, content in answer.outputs.items() if find_formulas(name, content)]
     lines = [
         *(("WARNING", f"a spreadsheet may run a formula in {name}; import it as text") for name in formulas),
-        ("reason", decision.reason),
+        ("reason", "" if decision.refused else decision.reason),
+        *(("refused", f"{name}: {reason}") for name, reason in decision.refused.items()),
         ("files", f"{', '.join(map(name_member, answer.outputs))} in the zip; mock/ is invented" * is_release),
         ("request", f"{answer.request.sha256[:12]} of {decision.analyst}: {decision.request.purpose}"),
         ("owner", f"{description.owner}; {description.name}, version {description.version}"),
@@ -148,11 +158,11 @@ def _examine_answer(answer: OpenedAnswer) -> _Finding:
     facts |= {"analyst": decision.analyst, "description": decision.document.description, "reason": decision.reason}
     lists = {"released": decision.files, "not_released": withheld, "formulas": formulas, "failed": has_failed}
     return _Finding(
-        sentence if decision.files else f"a refusal: the owner releases nothing of {run}",
+        sentence,
         description.owner,
         [description.owner, *decision.checkers, *answer.confirmers],
         [(name, text) for name, text in lines if text],
-        {**facts, **lists, "checkers": decision.checkers, "rerun_by": answer.confirmers},
+        {**facts, **lists, "refused": decision.refused, "checkers": decision.checkers, "rerun_by": answer.confirmers},
     )
 
 

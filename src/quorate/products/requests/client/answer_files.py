@@ -26,21 +26,24 @@ from quorate.products.requests.client.request_files import (
 )
 from quorate.products.requests.rules.answers import (
     CONFIRMATION_TYPE,
+    OBJECTION_TYPE,
     REFUSAL_TYPE,
     SEAL_TYPE,
     Confirmation,
+    Objection,
     Refusal,
     Release,
     Seal,
     SignedDecision,
     check_decision,
 )
-from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME, open_document
+from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME, are_notes_about, index_notes, open_document
 from quorate.texts.signed import SignedText
 
 DECISION_FILE = "decision.json"
 SEAL_FILE = "answer.json"
 CONFIRMATIONS_FILE = "reruns.json"
+OBJECTION_FILE = "objection.json"
 SUM_SALT_FILE = "sum-salt"
 SUM_SALT_BYTES = 64
 NOTICE_FILE = "INTERNAL.txt"
@@ -56,6 +59,8 @@ class OpenedAnswer(NamedTuple):
     entry: str
     confirmers: tuple[str, ...]
     files: Mapping[str, bytes]
+    objections: dict[str, str]
+    """The reason for each output of an internal file that a further checker has refused."""
 
     def check_outputs(self) -> dict[str, OutputCheck]:
         """Check the outputs as far as that is possible without the real data."""
@@ -99,6 +104,7 @@ def check_answer(files: Mapping[str, bytes]) -> OpenedAnswer:
     is_sealed = SEAL_FILE in files
     expected = {*request.files, DECISION_FILE, *(name_member(file.name) for file in decision.files)}
     expected |= {SEAL_FILE, *files.keys() & {CONFIRMATIONS_FILE}} if is_sealed else {NOTICE_FILE}
+    expected |= set() if is_sealed else files.keys() & {OBJECTION_FILE}
     expected |= {SUM_SALT_FILE} if decision.into else set()
     files = {**select_members(files, expected), **request.files}
     if decision.into and len(files[SUM_SALT_FILE]) != SUM_SALT_BYTES:  # or bytes could move between salt and output
@@ -110,7 +116,18 @@ def check_answer(files: Mapping[str, bytes]) -> OpenedAnswer:
             raise BadBundle(said, field=printable(file.name[-200:]), fix="get a new copy")
     entry = _check_seal(files[SEAL_FILE], decision) if is_sealed else ""
     confirmers = _check_confirmations(files[CONFIRMATIONS_FILE], decision) if CONFIRMATIONS_FILE in files else ()
-    return OpenedAnswer(request, decision, outputs, entry, confirmers, files)
+    objections = _check_objection(files[OBJECTION_FILE], decision) if OBJECTION_FILE in files else {}
+    return OpenedAnswer(request, decision, outputs, entry, confirmers, files, objections)
+
+
+def _check_objection(data: bytes, decision: SignedDecision) -> dict[str, str]:
+    objection, _, signers = open_document(data, OBJECTION_TYPE, Objection, OBJECTION_FILE)
+    is_about_files = objection.refused and are_notes_about(objection.refused, (file.name for file in decision.files))
+    if objection.release != decision.text.digest or not is_about_files:
+        raise BadBundle("the file objects to another release", field=OBJECTION_FILE)
+    if not set(signers).issubset(decision.description.checkers):
+        raise BadBundle("the file is not signed by a checker", field=OBJECTION_FILE)
+    return index_notes(objection.refused)
 
 
 def _check_seal(data: bytes, decision: SignedDecision) -> str:

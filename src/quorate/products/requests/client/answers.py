@@ -1,4 +1,4 @@
-"""Releases files of a held run, or refuses a request.
+"""Releases files of a held run, or refuses files or a whole request.
 
 The order is: opening, signatures of the checkers, entry in the record, answer. Each write is atomic, and all but the
 entry follow from the held run. So a repeated call finishes a killed one, and no answer exists without its entry.
@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import io
+import itertools
 import os
-from collections.abc import Mapping
+import shlex
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,15 +21,17 @@ from quorate.bundle.format import encode_document, sha256_of
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
 from quorate.errors import InvalidField, PolicyRefused, QuorateError, WrongKey
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import printable, some
 from quorate.files.private import FILE_MODE, replace_file
 from quorate.files.zip_archives import ZipEntry, write_zip
 from quorate.products.requests.client import answer_files as layout
 from quorate.products.requests.client.answer_files import OpenedAnswer, check_answer, open_answer, read_texts
 from quorate.products.requests.client.held_checks import require_readable_size
 from quorate.products.requests.client.held_runs import HeldRun, list_held
+from quorate.products.requests.client.output_notes import build_notes, require_line
 from quorate.products.requests.client.published import find_published
-from quorate.products.requests.client.record import append_entry, list_decisions, lock_record
+from quorate.products.requests.client.record import Entry, append_entry, lock_record, read_record
+from quorate.products.requests.client.refusals import format_options, require_absent_refused, require_consistent
 from quorate.products.requests.client.request_files import OpenedRequest
 from quorate.products.requests.rules import answers as forms
 from quorate.products.requests.rules.answers import AnswerOpening, Refusal, Release, ReleasedFile, Seal
@@ -37,6 +41,7 @@ from quorate.texts.signed import SignedText
 
 OPENING_FILE = "answer.opening"
 INTERNAL_PREFIX = "INTERNAL-"
+_ONLY_NAMED = "Only the named outputs are refused."
 
 
 class Decision(NamedTuple):
@@ -69,13 +74,38 @@ def list_releasable(held: HeldRun) -> list[str]:
     return [LOG_NAME] if held.facts.failure else [name for name in held.request.request.asked if name in held.outputs]
 
 
-def release_files(held: HeldRun, approved: Mapping[str, str], out: Path, *, into: str = "") -> Decision:
+def list_undecided(held: HeldRun, record: Sequence[Entry]) -> list[str]:
+    """Return the outputs that could be released, and that no decision about the run's request covers."""
+    about = [entry.decision for entry in record if entry.decision.document.request == held.facts.request_sha256]
+    if any(not (decision.files or decision.refused) for decision in about):
+        return []
+    decided = {name for decision in about for name in decision.refused}
+    decided |= {file.name for decision in about if is_release_of(decision, held) for file in decision.files}
+    return [name for name in list_releasable(held) if name not in decided]
+
+
+def release_files(
+    held: HeldRun,
+    approved: Mapping[str, str],
+    out: Path | None,
+    *,
+    into: str = "",
+    refused: Mapping[str, str] | None = None,
+    despite_refusal: Collection[str] = (),
+) -> Decision:
     """Sign the release of outputs, and write the answer if enough checkers have signed, or else the internal file.
 
     `approved` has the SHA-256 of the bytes that the checker was shown, by name. With `into`, no answer is written.
+    `refused` has the reasons why other outputs stay. An output that was refused earlier must be in `despite_refusal`.
+    Without `out`, the answer gets a free name in the current directory.
     """
     key = load_signing_key()
     contents = _read_approved(held, approved)
+    refused = refused or {}
+    if both := sorted(approved.keys() & refused.keys()):
+        raise InvalidField(f"you cannot both release and refuse {some(both)}", field="refuse", fix="choose one")
+    notes = build_notes(refused, held.request.request.asked, "refuse")
+    require_absent_refused(held, refused)
     opening = _build_opening(held)
     salt = sha256_of(opening.salt.encode(), b"sum").encode() if into else b""
     digests = {name: output.sha256 for name, output in held.outputs.items()}
@@ -86,20 +116,25 @@ def release_files(held: HeldRun, approved: Mapping[str, str], out: Path, *, into
         outcome=forms.digest_outcome(opening, bool(held.facts.failure), digests),
         files=tuple(ReleasedFile(name, sha256_of(salt, content)) for name, content in contents.items()),
         into=into,
+        refused=notes,
     )
     members = {layout.name_member(name): content for name, content in contents.items()}
     members |= {layout.SUM_SALT_FILE: salt} if into else {}
     draft = _build_draft(held.request, sign_document(forms.RELEASE_TYPE, release, key), members)
     _require_allowed_types(draft)
+    out = out or _choose_answer_path(draft)
     _find_same_decision(out, draft)
     internal = out.with_name(INTERNAL_PREFIX + out.name)
     draft = _find_same_decision(internal, draft) or draft
+    _require_no_objection(internal, draft)
     replace_file(held.folder / OPENING_FILE, encode_document(opening))
-    recorded = (entry.decision.text.digest for entry in list_decisions(release.request))
+    record = read_record()
+    recorded = (entry.decision.text.digest for entry in record)
     if draft.decision.missing and draft.decision.text.digest not in recorded:
+        require_consistent(record, draft, despite_refusal)
         _write_internal(internal, draft.files)
         return Decision(internal, draft.decision.missing, "", held.folder / OPENING_FILE)
-    return _finish(draft, out, key)._replace(opening=held.folder / OPENING_FILE)
+    return _finish(draft, out, key, despite_refusal)._replace(opening=held.folder / OPENING_FILE)
 
 
 def open_internal(path: Path) -> OpenedAnswer:
@@ -114,31 +149,60 @@ def open_internal(path: Path) -> OpenedAnswer:
 def countersign(path: Path, decision_sha256: str) -> Decision:
     """Add the user's signature to an internal file. `decision_sha256` is that of the release that the user was shown.
 
-    A checker who does not agree signs nothing, and tells the owner.
+    A checker who does not agree calls `object_to_files` instead.
     """
     key = load_signing_key()
-    draft = open_internal(path)
-    if draft.decision.text.digest != decision_sha256:
-        raise PolicyRefused(f"{path} was replaced after it was shown", field="file", fix="look at it again")
-    if did_of_key(key) not in draft.decision.description.checkers:
-        said = f"your key {did_of_key(key)} is not among the checkers of {draft.decision.description.name}"
-        raise WrongKey(said, field="key", fix="pass the file to a checker whom the description lists")
+    draft = _open_as_checker(path, decision_sha256, key)
+    _require_no_objection(path, draft)
     _require_allowed_types(draft)
     signed = check_answer({**draft.files, layout.DECISION_FILE: add_signature(draft.decision.text, key).to_bytes()})
     _write_internal(path, signed.files)
     return Decision(path, signed.decision.missing, "")
 
 
-def finish_release(path: Path, out: Path) -> Decision:
+def object_to_files(path: Path, decision_sha256: str, refused: Mapping[str, str]) -> None:
+    """Add a further checker's reasons against files to an internal file, which then cannot be signed or finished."""
+    key = load_signing_key()
+    draft = _open_as_checker(path, decision_sha256, key)
+    names = list(draft.outputs)
+    if not refused or refused.keys() - names:
+        raise InvalidField("you can refuse only files of this release", field="file", fix=f"choose from {some(names)}")
+    objection = forms.Objection(decision_sha256, build_notes({**draft.objections, **refused}, names, "reason"))
+    signed = sign_document(forms.OBJECTION_TYPE, objection, key)
+    _write_internal(path, check_answer({**draft.files, layout.OBJECTION_FILE: signed.to_bytes()}).files)
+
+
+def _require_no_objection(path: Path, draft: OpenedAnswer) -> None:
+    if draft.objections:
+        reasons = some([f"{name} ({reason})" for name, reason in draft.objections.items()])
+        files = format_options("--file", (name for name in draft.objections if name != LOG_NAME))
+        command = f"quorate request refuse {shlex.quote(str(path))} REASON {files}".strip()
+        fix = f"the owner tells the analyst with {command}, and then starts a new release of any other files"
+        raise PolicyRefused(f"nothing was released, because a checker has refused {reasons}", field="file", fix=fix)
+
+
+def _open_as_checker(path: Path, decision_sha256: str, key: Ed25519PrivateKey) -> OpenedAnswer:
+    draft = open_internal(path)
+    if draft.decision.text.digest != decision_sha256:
+        raise PolicyRefused(f"{path} was replaced after it was shown", field="file", fix="look at it again")
+    if did_of_key(key) not in draft.decision.description.checkers:
+        said = f"your key {did_of_key(key)} is not among the checkers of {draft.decision.description.name}"
+        raise WrongKey(said, field="key", fix="pass the file to a checker whom the description lists")
+    return draft
+
+
+def finish_release(path: Path, out: Path, *, despite_refusal: Collection[str] = ()) -> Decision:
     """Record the release in an internal file that enough checkers have signed, and write its answer."""
     draft = open_internal(path)
+    _require_no_objection(path, draft)
     if draft.decision.missing:
         return Decision(path, draft.decision.missing, "")
     if draft.decision.into:
         said = "this release is for a secure sum, so it has no answer"
         raise InvalidField(said, field="file", fix="put the file back in its place, and repeat the command with --into")
     held = next((held for held in list_held() if is_release_of(draft.decision, held)), None)
-    return _finish(draft, out, load_signing_key())._replace(opening=held.folder / OPENING_FILE if held else None)
+    decision = _finish(draft, out, load_signing_key(), despite_refusal)
+    return decision._replace(opening=held.folder / OPENING_FILE if held else None)
 
 
 def is_release_of(decision: forms.SignedDecision, held: HeldRun) -> bool:
@@ -148,19 +212,34 @@ def is_release_of(decision: forms.SignedDecision, held: HeldRun) -> bool:
     return is_for_request and isinstance(release, Release) and release.seed == forms.digest_seed(_build_opening(held))
 
 
-def refuse_request(held: HeldRun, reason: str, out: Path) -> Decision:
+def refuse_request(held: HeldRun, reason: str, out: Path | None) -> Decision:
     """Record and write the refusal of a held run's request."""
     return write_refusal(held.request, held.facts.description_sha256, reason, out)
 
 
-def write_refusal(request: OpenedRequest, description_sha256: str, reason: str, out: Path) -> Decision:
-    """Record and write a refusal. It gets nothing of a run, so it cannot show whether or how one has ended."""
-    if not reason.strip() or len(reason) > forms.REASON_CHARACTERS_MAX or reason != printable(reason):
-        limit = f"1 to {forms.REASON_CHARACTERS_MAX:,} characters"
-        raise InvalidField("the reason must be one line of plain text", field="reason", limit=limit, fix="reword it")
+def refuse_files(held: HeldRun, refused: Mapping[str, str], out: Path | None) -> Decision:
+    """Record and write the refusal of single outputs, also after others were released. `refused` has the reasons."""
+    require_absent_refused(held, refused.keys() & held.request.request.asked)
+    return write_refusal(held.request, held.facts.description_sha256, refused, out)
+
+
+def write_refusal(
+    request: OpenedRequest, description_sha256: str, reason: str | Mapping[str, str], out: Path | None
+) -> Decision:
+    """Record and write a refusal. It gets nothing of a run, so it cannot show whether or how one has ended.
+
+    `reason` is one text for the whole request, or a text for each refused output.
+    """
+    if isinstance(reason, str):
+        require_line(reason, "the reason", "reason")
+        refusal = Refusal(request.sha256, description_sha256, reason)
+    elif notes := build_notes(reason, request.request.asked, "reason"):
+        refusal = Refusal(request.sha256, description_sha256, _ONLY_NAMED, notes)
+    else:
+        raise InvalidField("the refusal names no output", field="file", fix="name one, or refuse the whole request")
     key = load_signing_key()
-    text = sign_document(forms.REFUSAL_TYPE, Refusal(request.sha256, description_sha256, reason), key)
-    return _finish(_build_draft(request, text, {}), out, key)
+    draft = _build_draft(request, sign_document(forms.REFUSAL_TYPE, refusal, key), {})
+    return _finish(draft, out or _choose_answer_path(draft), key)
 
 
 def require_zip_place(path: Path, field: str = "out") -> None:
@@ -202,6 +281,20 @@ def _require_allowed_types(draft: OpenedAnswer) -> None:
             raise PolicyRefused(said, field="file", limit=printable(limit), fix="release the other files")
 
 
+def _choose_answer_path(draft: OpenedAnswer) -> Path:
+    """Return the default name of an answer, with a number if another decision about the request has taken it."""
+    first = path = name_answer(draft.request.sha256)
+    require_zip_place(first)
+    for number in itertools.count(2):
+        with contextlib.suppress(InvalidField):
+            _find_same_decision(path, draft)
+            if draft.decision.files:
+                _find_same_decision(path.with_name(INTERNAL_PREFIX + path.name), draft)
+            break
+        path = first.with_stem(f"{first.stem}-{number}")
+    return path
+
+
 def _find_same_decision(path: Path, draft: OpenedAnswer) -> OpenedAnswer | None:
     """Return what an earlier call has written to `path`. Raises InvalidField if something else is there."""
     require_zip_place(path)
@@ -224,7 +317,7 @@ def _write_internal(path: Path, files: Mapping[str, bytes]) -> None:
     replace_file(path, buffer.getvalue())
 
 
-def _finish(draft: OpenedAnswer, out: Path, key: Ed25519PrivateKey) -> Decision:
+def _finish(draft: OpenedAnswer, out: Path, key: Ed25519PrivateKey, despite_refusal: Collection[str] = ()) -> Decision:
     decision = draft.decision
     if did_of_key(key) != decision.description.owner:
         raise WrongKey("only the owner of the data can record an answer", field="key", fix="ask the owner to finish")
@@ -232,9 +325,9 @@ def _finish(draft: OpenedAnswer, out: Path, key: Ed25519PrivateKey) -> Decision:
         is_written = _find_same_decision(out, draft) is not None
         about = [entry for entry in record if entry.decision.document.request == draft.request.sha256]
         entry = next((entry for entry in about if entry.decision.text.digest == decision.text.digest), None)
-        if entry is None and not decision.files and any(earlier.decision.files for earlier in about):
-            said = "files of this request are already released, and a refusal would not take them back"
-            raise PolicyRefused(said, field="id", fix="quorate request list shows them")
+        # A repeated refusal is checked again, because its files may have been released since.
+        if entry is None or (decision.refused and not decision.files):
+            require_consistent(record, draft, despite_refusal)
         entry = entry or append_entry(record, decision, read_texts(draft.request, decision.document.description), key)
         if not decision.into and not is_written:
             seal = sign_document(

@@ -25,7 +25,14 @@ from quorate.bundle.verify import BundleCheck, check_bundle
 from quorate.errors import BadBundle
 from quorate.files.file_formatting import printable
 from quorate.products.requests.rules.description import open_description
-from quorate.products.requests.rules.documents import REQUEST_TYPE, STDOUT_NAME, Request, name_output, open_document
+from quorate.products.requests.rules.documents import (
+    REQUEST_TYPE,
+    STDOUT_NAME,
+    Request,
+    are_notes_about,
+    name_output,
+    open_document,
+)
 from quorate.publishing.recipe_runs import RecipeRun
 
 REQUEST_FILE = "request.json"
@@ -129,6 +136,9 @@ def check_request(files: Mapping[str, bytes]) -> OpenedRequest:
     names = {STDOUT_NAME, *(name_output(file.path) for file in bundle.outcome.files)}
     if len(names.intersection(request.asked)) != len(request.asked):
         said = "the request asks for an output twice, or for one that its run on the mock data did not give"
+        raise BadBundle(said, field="request", fix=_NEW_REQUEST)
+    if not are_notes_about(request.described, request.asked):
+        said = "the request describes an output twice, or one that it does not ask for"
         raise BadBundle(said, field="request", fix=_NEW_REQUEST)
     return opened
 

@@ -19,18 +19,23 @@ from quorate.dashboard.jinja_pages import html_of, load_standalone_templates
 from quorate.dashboard.page import Headline, Page
 from quorate.dashboard.sign_in import BrowserSession
 from quorate.errors import InvalidField, PolicyRefused
-from quorate.products.requests.client import answers
+from quorate.files.file_formatting import some
+from quorate.products.requests.client import answers, refusals
 from quorate.products.requests.client.answers import Decision
+from quorate.products.requests.client.checklist import MEANINGS, build_checklist
 from quorate.products.requests.client.held_checks import check_held, list_readable
 from quorate.products.requests.client.held_runs import HeldRun, diff_requests, find_previous_run, list_held, open_held
 from quorate.products.requests.client.published import find_published
 from quorate.products.requests.client.record import list_decisions, read_record
 from quorate.products.requests.client.request_files import OpenedRequest
 from quorate.products.requests.dashboard.previews import TITLES, build_grid, preview_output, preview_unread, split_lines
+from quorate.products.requests.rules.description import Description
+from quorate.products.requests.rules.documents import LOG_NAME, index_notes
 from quorate.publishing.signing_key import load_signing_key
 
 COMMAND = "quorate request review"
 REFUSE = "refuse"
+LATER = "later"
 
 
 def build_review_app(session: BrowserSession, target: HeldRun | Path | None, out: Path | None = None) -> ASGIApp:
@@ -40,7 +45,7 @@ def build_review_app(session: BrowserSession, target: HeldRun | Path | None, out
     if isinstance(target, Path):
         internal = _InternalReview(target, out)
         pages = {"/": internal.show, "/requests": internal.show}
-        buttons = {"/sign": internal.sign, "/finish": internal.finish}
+        buttons = {"/sign": internal.sign, "/finish": internal.finish, "/refuse": internal.refuse}
     else:
         held = _HeldReview(target, out)
         first = held.show if target else _show_list
@@ -54,11 +59,14 @@ def build_review_app(session: BrowserSession, target: HeldRun | Path | None, out
 
 async def _show_list(form: Form) -> Page:
     runs = list_held()[::-1]
-    decided = {entry.decision.document.request: entry.decision.kind for entry in read_record()}
+    record = read_record()
+    decided = {entry.decision.document.request: "refusal" for entry in record}
+    decided |= {entry.decision.document.request: "release" for entry in record if entry.decision.files}
+    undecided = {run.id: answers.list_undecided(run, record) for run in runs}
     waiting = sum(run.facts.request_sha256 not in decided for run in runs)
     more = "Open one to review it." if runs else "A request is listed here after quorate request run."
     headline = Headline("busy" if waiting else "good", f"{plural(waiting, 'request')} without an answer", more)
-    return Page("requests", headline, {"runs": runs, "decided": decided}, again_s=0)
+    return Page("requests", headline, {"runs": runs, "decided": decided, "undecided": undecided}, again_s=0)
 
 
 @dataclass(frozen=True)
@@ -68,21 +76,25 @@ class _HeldReview:
     only: HeldRun | None
     out: Path | None
 
-    def _open(self, form: Form) -> tuple[HeldRun, Path]:
-        """Return the run that `form` names, and the place of its answer."""
+    def _open(self, form: Form) -> HeldRun:
+        """Return the run that `form` names."""
         held = open_held(form.text("id") or (self.only.id if self.only else ""))
         if self.only and held.id != self.only.id:
             raise InvalidField("this page was started for another run", field="id", fix=f"run {COMMAND} {held.id}")
-        return held, (self.out or answers.name_answer(held.facts.request_sha256)).absolute()
+        return held
 
     async def show(self, form: Form) -> Page:
-        held, out = self._open(form)
+        held = self._open(form)
+        out = (self.out or answers.name_answer(held.facts.request_sha256)).absolute()
+        record = read_record()
         checks, releasable = check_held(held), answers.list_releasable(held)
         entries = list_decisions(held.facts.request_sha256)
         internal = out.with_name(answers.INTERNAL_PREFIX + out.name)
         headline = Headline("busy", "This request waits for your decision", "Nothing has been released.")
-        if entries:
-            done = "released" if entries[-1].decision.files else "refused"
+        if entries and (undecided := answers.list_undecided(held, record)):
+            headline = Headline("busy", "This request is partly answered", f"Still undecided: {some(undecided)}.")
+        elif entries:
+            done = "answered" if any(entry.decision.files for entry in entries) else "refused"
             headline = Headline("good", f"This request was {done}", "Decide again only if you want another answer.")
         elif os.path.lexists(internal):
             more = f"Nothing has been released. To see who has signed it, run: {COMMAND} {shlex.quote(str(internal))}"
@@ -98,8 +110,11 @@ class _HeldReview:
             for name in releasable
         ]
         private = [name for name in TITLES if name not in releasable]
-        facts = _describe_request(held.request, held) | {
-            "description": find_published(held.facts.description_sha256).description,
+        description = find_published(held.facts.description_sha256).description
+        facts = _describe_request(held.request, description, held) | {
+            "refusals": refusals.find_held_refusals(record, held),
+            "released": refusals.list_released(record, held.facts.request_sha256),
+            "absent": _list_absent(held),
             "outputs": outputs,
             "printed": {TITLES[name]: split_lines(held.read_output(name)) for name in private if name in readable},
             "unread": {TITLES[name]: held.locate_output(name) for name in private if name not in readable},
@@ -109,17 +124,27 @@ class _HeldReview:
         return Page("review", headline, facts, again_s=0)
 
     async def release(self, form: Form) -> Page:
-        held, out = self._open(form)
+        held = self._open(form)
         _require_shown(form, held.facts.request_sha256)
-        if not (approved := _read_choices(form, answers.list_releasable(held))):
-            fix = 'give a reason under "Refuse the whole request"'
-            raise InvalidField("you have refused every file, so there is no release to sign", field="file", fix=fix)
-        return _show_decision(answers.release_files(held, approved, out), f"You released {', '.join(approved)}")
+        names = answers.list_releasable(held)
+        approved = _read_choices(form, names)
+        refused = _read_reasons(form, names)
+        if reason := form.text("reason-absent"):
+            refused |= dict.fromkeys(_list_absent(held), reason)
+        if approved:
+            overruled = _read_overruled(form, names)
+            decision = answers.release_files(held, approved, self.out, refused=refused, despite_refusal=overruled)
+            also = f", and refused {', '.join(refused)}" if refused else ""
+            return _show_decision(decision, f"You released {', '.join(approved)}{also}")
+        if not refused:
+            said = "you have refused every file without a reason or left it as it is, so there is nothing to sign"
+            raise InvalidField(said, field="file", fix='decide on a file, or use "Refuse the whole request"')
+        return _show_decision(answers.refuse_files(held, refused, self.out), f"You refused {', '.join(refused)}")
 
     async def refuse(self, form: Form) -> Page:
-        held, out = self._open(form)
+        held = self._open(form)
         _require_shown(form, held.facts.request_sha256)
-        return _show_decision(answers.refuse_request(held, form.text("reason"), out), "You refused the request")
+        return _show_decision(answers.refuse_request(held, form.text("reason"), self.out), "You refused the request")
 
 
 @dataclass(frozen=True)
@@ -132,8 +157,9 @@ class _InternalReview:
     async def show(self, form: Form) -> Page:
         draft = answers.open_internal(self.path)
         decision, checks = draft.decision, draft.check_outputs()
-        facts = _describe_request(draft.request, None) | {
-            "description": decision.description,
+        facts = _describe_request(draft.request, decision.description, None) | {
+            "refusals": refusals.find_draft_refusals(read_record(), draft),
+            "objections": draft.objections,
             "outputs": [preview_output(name, content, checks[name]) for name, content in draft.outputs.items()],
             "decision": decision,
             "path": self.path,
@@ -142,6 +168,9 @@ class _InternalReview:
         needed = f"This release needs {plural(decision.missing, 'more signature')}"
         more = "Nothing is released until the owner of the data finishes it."
         headline = Headline("busy", needed if decision.missing else "Enough checkers have signed", more)
+        if draft.objections:
+            more = "This release cannot be signed or finished."
+            headline = Headline("warn", f"A checker has refused {some(list(draft.objections))}", more)
         if any(entry.decision.text.digest == decision.text.digest for entry in list_decisions(draft.request.sha256)):
             headline = Headline("good", "These files were released", "The release is in your record.")
         return Page("review", headline, facts, again_s=0)
@@ -150,8 +179,11 @@ class _InternalReview:
         draft = answers.open_internal(self.path)
         _require_shown(form, draft.decision.text.digest)
         approved = _read_choices(form, list(draft.outputs))
-        if refused := [name for name in draft.outputs if name not in approved]:
-            more = f"Tell the owner of the data that you refuse {', '.join(refused)}, and why. This page sends nothing."
+        if len(approved) < len(draft.outputs):
+            more = "Tell the owner of the data why. This page sends nothing."
+            if refused := _read_reasons(form, list(draft.outputs)):
+                answers.object_to_files(self.path, form.text("digest"), refused)
+                more = f"Your reasons are in {self.path}. Return it to the owner of the data, who tells the analyst."
             return Page("frame", Headline("warn", "You did not sign this release", more), again_s=0)
         return _show_decision(answers.countersign(self.path, form.text("digest")), "")
 
@@ -161,15 +193,36 @@ class _InternalReview:
         name = self.path.name.removeprefix(answers.INTERNAL_PREFIX)
         default = self.path.parent / (answers.name_answer(draft.request.sha256) if name == self.path.name else name)
         out = (self.out or default).absolute()
-        return _show_decision(answers.finish_release(self.path, out), f"You released {', '.join(draft.outputs)}")
+        decision = answers.finish_release(self.path, out, despite_refusal=_read_overruled(form, list(draft.outputs)))
+        return _show_decision(decision, f"You released {', '.join(draft.outputs)}")
+
+    async def refuse(self, form: Form) -> Page:
+        """Pass a further checker's refusal on to the analyst, in the words that the owner has confirmed."""
+        draft = answers.open_internal(self.path)
+        _require_shown(form, draft.decision.text.digest)
+        refused = draft.decision.refused | _read_reasons(form, list(draft.outputs))
+        reason = refused.get(LOG_NAME, refused)  # naming the log would show that the run has failed
+        decision = answers.write_refusal(draft.request, draft.decision.document.description, reason, self.out)
+        return _show_decision(decision, f"You refused {', '.join(refused)}")
 
 
-def _describe_request(request: OpenedRequest, held: HeldRun | None) -> dict[str, Any]:
+def _list_absent(held: HeldRun) -> list[str]:
+    return [] if held.facts.failure else [name for name in held.request.request.asked if name not in held.outputs]
+
+
+def _describe_request(request: OpenedRequest, description: Description, held: HeldRun | None) -> dict[str, Any]:
     previous = find_previous_run(request, held)
     changes = diff_requests(previous.request, request) if previous else []
     return {
         "opened": request,
         "held": held,
+        "description": description,
+        "described": index_notes(request.request.described),
+        "checklist": build_checklist(description.rules),
+        "rule_meanings": MEANINGS,
+        "objections": {},
+        "released": (),
+        "previous_entries": list_decisions(previous.facts.request_sha256) if previous else [],
         "user": did_of_key(load_signing_key()),
         "code": {path: split_lines(content) for path, content in request.read_code().items()},
         "previous": previous,
@@ -188,7 +241,27 @@ def _read_choices(form: Form, names: list[str]) -> dict[str, str]:
     if undecided := [name for name, choice in choices.items() if not choice]:
         fix = "choose Release or Refuse for each file"
         raise InvalidField(f"you have not decided on {undecided[0]}", field="file", fix=fix)
-    return {name: choice for name, choice in choices.items() if choice != REFUSE}
+    return {name: choice for name, choice in choices.items() if choice not in (REFUSE, LATER)}
+
+
+def _read_reasons(form: Form, names: list[str]) -> dict[str, str]:
+    """Return the reason for each refused file whose card has a field for one."""
+    reasons = {}
+    for number, name in enumerate(names, 1):
+        reason = form.text(f"reason-{number}")
+        is_refused = form.text(f"file-{number}") == REFUSE
+        if reason and not is_refused:
+            said = f"you gave a reason to refuse {name}, but did not choose Refuse"
+            raise InvalidField(said, field="reason", fix="choose Refuse, or delete the reason")
+        if is_refused and not reason and form.texts(f"reason-{number}"):
+            raise InvalidField(f"you gave no reason to refuse {name}", field="reason", fix="say what must change")
+        if reason:
+            reasons[name] = reason
+    return reasons
+
+
+def _read_overruled(form: Form, names: list[str]) -> list[str]:
+    return [name for number, name in enumerate(names, 1) if form.text(f"overrule-{number}")]
 
 
 def _show_decision(decision: Decision, done: str) -> Page:

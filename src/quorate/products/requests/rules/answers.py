@@ -10,17 +10,27 @@ import msgspec
 from quorate.bundle.format import Amount, Document, RecipeLimits, Sha256, sha256_of
 from quorate.errors import BadBundle
 from quorate.products.requests.rules.description import Description, open_description
-from quorate.products.requests.rules.documents import LOG_NAME, REQUEST_TYPE, OutputName, Request, open_document
+from quorate.products.requests.rules.documents import (
+    LOG_NAME,
+    NOTE_CHARACTERS_MAX,
+    REQUEST_TYPE,
+    OutputName,
+    OutputNotes,
+    Request,
+    are_notes_about,
+    index_notes,
+    open_document,
+)
 from quorate.texts.signed import SignedText
 from quorate.texts.strict_parsers import json_bytes
 
 RELEASE_TYPE = "application/vnd.quorate.release+json"
 REFUSAL_TYPE = "application/vnd.quorate.refusal+json"
+OBJECTION_TYPE = "application/vnd.quorate.objection+json"
 SEAL_TYPE = "application/vnd.quorate.answer+json"
 CONFIRMATION_TYPE = "application/vnd.quorate.answer-rerun+json"
 ENTRY_TYPE = "application/vnd.quorate.record-entry+json"
 HEAD_TYPE = "application/vnd.quorate.record+json"
-REASON_CHARACTERS_MAX = 2000
 NO_ENTRY = "0" * 64
 
 Time: TypeAlias = Annotated[str, msgspec.Meta(max_length=32)]
@@ -33,11 +43,12 @@ class ReleasedFile(Document, frozen=True):
     sha256: Sha256
 
 
-class Release(Document, frozen=True):
+class Release(Document, frozen=True, omit_defaults=True):
     """What the owner and the checkers sign: a run of the request on the described data, and the files that may leave.
 
     `seed` and `outcome` are salted. One digest stands for all outputs, so it shows neither their names nor their
-    number. `into` names the secure sum that gets the files in place of the analyst.
+    number. `into` names the secure sum that gets the files in place of the analyst. `refused` has the reasons why
+    other outputs stay.
     """
 
     request: Sha256
@@ -46,14 +57,26 @@ class Release(Document, frozen=True):
     outcome: Sha256
     files: Annotated[tuple[ReleasedFile, ...], msgspec.Meta(min_length=1)]
     into: Annotated[str, msgspec.Meta(max_length=8000)]
+    refused: OutputNotes = ()
 
 
-class Refusal(Document, frozen=True):
-    """What the owner signs if nothing leaves. It does not say whether the script was run."""
+class Refusal(Document, frozen=True, omit_defaults=True):
+    """What the owner signs if nothing leaves. It does not say whether the script was run.
+
+    With `refused`, it is only about those outputs, and otherwise about the whole request.
+    """
 
     request: Sha256
     description: Sha256
-    reason: Annotated[str, msgspec.Meta(min_length=1, max_length=REASON_CHARACTERS_MAX)]
+    reason: Annotated[str, msgspec.Meta(min_length=1, max_length=NOTE_CHARACTERS_MAX)]
+    refused: OutputNotes = ()
+
+
+class Objection(Document, frozen=True):
+    """What a further checker signs who refuses files of a release. It goes to the owner, never to the analyst."""
+
+    release: Sha256
+    refused: OutputNotes
 
 
 class Seal(Document, frozen=True):
@@ -128,6 +151,11 @@ class SignedDecision(NamedTuple):
         return self.document.reason if isinstance(self.document, Refusal) else ""
 
     @property
+    def refused(self) -> dict[str, str]:
+        """The reason for each output that is refused by name."""
+        return index_notes(self.document.refused)
+
+    @property
     def missing(self) -> int:
         """How many more checkers must sign. A refusal needs none."""
         return max(0, self.description.threshold - len(self.checkers)) if self.files else 0
@@ -145,12 +173,14 @@ def check_decision(text: SignedText, request_text: SignedText, description_text:
     checkers = tuple(did for did in signers if did in description.checkers)
     decision = SignedDecision(document, text, checkers, request, analysts[0], description)
     names = [file.name for file in decision.files]
+    kept = set(request.asked).difference(names)
     for is_wrong, what in (
         (description.owner not in signers, "is not signed by the owner of the data"),
         (document.request != request_text.digest, "is about another request"),
         (document.description != description_text.digest, "is about another description"),
         (document.description not in request.descriptions, "is about data that the request is not for"),
         (len({*request.asked, LOG_NAME}.intersection(names)) != len(names), "names a file that was not asked for"),
+        (not are_notes_about(document.refused, kept), "refuses a file that it releases, or that was not asked for"),
     ):
         if is_wrong:
             raise BadBundle(f"the {decision.kind} {what}", field=decision.kind)

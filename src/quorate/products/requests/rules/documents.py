@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 import msgspec
@@ -23,12 +24,23 @@ SIGNED_BYTES_MAX = 3 * MIB
 OWNERS_MAX = 32
 ASKED_MAX = 200
 PURPOSE_CHARACTERS_MAX = 2000
+NOTE_CHARACTERS_MAX = 2000
 
 OutputName: TypeAlias = Annotated[str, msgspec.Meta(min_length=1, max_length=4096)]
 _Document = TypeVar("_Document", bound=Document)
 
 
-class Request(Document, frozen=True):
+class OutputNote(Document, frozen=True):
+    """What a person says about one output: the analyst's description, or a checker's reason for refusing it."""
+
+    name: OutputName
+    text: Annotated[str, msgspec.Meta(min_length=1, max_length=NOTE_CHARACTERS_MAX)]
+
+
+OutputNotes: TypeAlias = Annotated[tuple[OutputNote, ...], msgspec.Meta(max_length=ASKED_MAX)]
+
+
+class Request(Document, frozen=True, omit_defaults=True):
     """What an analyst signs. `recipe` and `outcome` are the digests of those files in the bundle on the mock data.
 
     `descriptions` has the digest of each owner's description, and `asked` the names of the wanted outputs.
@@ -41,6 +53,17 @@ class Request(Document, frozen=True):
     purpose: Annotated[str, msgspec.Meta(min_length=1, max_length=PURPOSE_CHARACTERS_MAX)]
     asked: Annotated[tuple[OutputName, ...], msgspec.Meta(min_length=1, max_length=ASKED_MAX)]
     expires_ms: Annotated[int, msgspec.Meta(ge=1, le=CLOCK_MS_MAX)]
+    described: OutputNotes = ()
+
+
+def index_notes(notes: OutputNotes) -> dict[str, str]:
+    """Return the texts by the names of their outputs."""
+    return {note.name: note.text for note in notes}
+
+
+def are_notes_about(notes: OutputNotes, names: Iterable[str]) -> bool:
+    """Return whether each note is about a different one of these outputs."""
+    return len(index_notes(notes).keys() & names) == len(notes)
 
 
 def name_output(path: str) -> str:
