@@ -285,6 +285,7 @@ def _print_draft(path: Path, draft: OpenedAnswer, checks: Mapping[str, str]) -> 
     for name, reason in decision.refused.items():
         render.note_field("refused", render.printable(f"{name}, and the analyst is told: {reason}"))
     render.note_field("note", "the checks only advise: a script can hide rows in any output")
+    render.note_field("note", "quorate request review shows the checklist; quorate request refuse objects to a file")
 
 
 def _describe_checks(checks: Mapping[str, OutputCheck], contents: Mapping[str, bytes]) -> dict[str, str]:

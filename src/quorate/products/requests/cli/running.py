@@ -30,6 +30,7 @@ from quorate.products.requests.client.admission import (
     read_descriptions,
     stamp_real_tables,
 )
+from quorate.products.requests.client.answers import is_release_of
 from quorate.products.requests.client.checklist import build_checklist
 from quorate.products.requests.client.held_checks import check_held
 from quorate.products.requests.client.held_runs import (
@@ -300,7 +301,10 @@ def _print_descriptions(described: dict[str, str]) -> None:
 
 def _print_held(held: HeldRun, *, is_detailed: bool = False) -> None:
     asked = held.request.request.asked
-    _say("held", f"{some(sorted(held.outputs))}, in {held.folder}; nothing has left")
+    record = read_record()
+    released = {file.name for entry in record if is_release_of(entry.decision, held) for file in entry.decision.files}
+    left = f"you have released {some(sorted(released))}" if released else "nothing has left"
+    _say("held", f"{some(sorted(held.outputs))}, in {held.folder}; {left}")
     if held.facts.failure:
         log = f"; read {held.locate_output(LOG_NAME)}" if held.outputs[LOG_NAME].size_bytes else ""
         _say("failed", held.facts.failure + log)
@@ -309,7 +313,7 @@ def _print_held(held: HeldRun, *, is_detailed: bool = False) -> None:
     if absent := [name for name in asked if name not in held.outputs]:
         _say("absent", f"the real run did not give {some(absent)}")
     _print_checks(held, is_detailed)
-    for said in find_held_refusals(read_record(), held).values():
+    for said in find_held_refusals(record, held).values():
         _say("refused", said)
     if is_detailed:
         for statement in _build_held_checklist(held):

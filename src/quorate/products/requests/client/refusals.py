@@ -29,7 +29,7 @@ def find_refusals(record: Sequence[Entry], request_sha256: str, digests: Mapping
     for entry in record:
         request = entry.decision.document.request
         for name, reason in entry.decision.refused.items():
-            standing[request, name] = f"was refused on {entry.time[:10]}: {reason}"
+            standing[request, name] = f'was refused on {entry.time[:10]}: "{reason}"'
         for name in list_released([entry], request):
             standing.pop((request, name), None)
     if not standing:

@@ -137,7 +137,7 @@ class _HeldReview:
             also = f", and refused {', '.join(refused)}" if refused else ""
             return _show_decision(decision, f"You released {', '.join(approved)}{also}")
         if not refused:
-            said = "you have refused every file without a reason or left it as it is, so there is nothing to sign"
+            said = "you have refused every file without a reason or skipped it, so there is nothing to sign"
             raise InvalidField(said, field="file", fix='decide on a file, or use "Refuse the whole request"')
         return _show_decision(answers.refuse_files(held, refused, self.out), f"You refused {', '.join(refused)}")
 
