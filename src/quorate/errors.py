@@ -50,11 +50,13 @@ class QuorateError(Exception):
         return self
 
     def __str__(self) -> str:
-        parts = [f"{self.field}: {self.message}" if self.field else self.message]
+        # The message may quote another error with its fix, and the line must still have only one part `fix:`.
+        message, quoted_fix = cause_and_fix(self.message) if self.fix else (self.message, "")
+        parts = [f"{self.field}: {message}" if self.field else message]
         if self.limit:
             parts.append(f"limit: {self.limit}")
         if self.fix:
-            parts.append(f"fix: {self.fix}")
+            parts.append("fix: " + "; or ".join(dict.fromkeys(filter(None, (quoted_fix, self.fix)))))
         return "; ".join(" ".join(part.split()) for part in parts)
 
 

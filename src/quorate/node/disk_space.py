@@ -98,7 +98,7 @@ class Disk:
         done.set_result(None)
 
     async def _wait_for_room(self, fault: DiskFull) -> None:
-        self._full = str(fault)
+        self._full = fault.message
         self.poll()
         while self._full:
             await asyncio.sleep(RETRY_S)

@@ -102,3 +102,16 @@ def test_the_sweep_follows_no_link_that_a_project_brings_along(tmp_path, monkeyp
     monkeypatch.setattr(local_result_folder, "_choose_parent", lambda destination: tmp_path / "waiting")
     local_result_folder.remove_leftovers(None)
     assert (tmp_path / "home" / "tmp" / "notes.txt").read_text() == "mine"
+
+
+@pytest.mark.parametrize("variable", ["XDG_CACHE_HOME", "QUORATE_RUNTIMES"])
+def test_an_unwritable_cache_names_the_variable_that_moves_it(
+    variable: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "file").touch()  # even root cannot create a directory below it
+    monkeypatch.delenv("QUORATE_RUNTIMES", raising=False)
+    monkeypatch.setenv(variable, str(tmp_path / "file"))
+    with pytest.raises(InvalidField, match=f"fix: make the cache writable, or set {variable}"):
+        LocalResultFolder(tmp_path)
+    monkeypatch.setenv(variable, str(tmp_path / "cache"))
+    LocalResultFolder(tmp_path).close()

@@ -53,6 +53,7 @@ def test_a_save_waits_until_there_is_room(play: Callable[[Story], None], caplog:
             await asyncio.sleep(0.01)
         with pytest.raises(DiskFull, match="fix: free some space"):
             disk.require_room()
+        assert "fix:" not in disk.lack
         await asyncio.sleep(0.1)
         assert not saving.done()
         assert store.load("job", b"k") is None

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
+from quorate.cli.machines.network_upgrade import release_cells, say_protocol
 from quorate.execute import machine_memory
 from quorate.execute.native import engine
 from quorate.execute.runtimes.published import runtime_named
@@ -16,6 +17,7 @@ from quorate.execute.wasm.code_cache import KEY_BYTES
 from quorate.execute.wasm.machine_code import MAC_BYTES
 from quorate.model.node_problems import NodeProblem
 from quorate.model.units import MIB
+from quorate.model.upgrade_views import MemberRelease, ReleasesView
 from quorate.node import startup, wiring
 from quorate.node.config import NodeConfig
 from quorate.node.deployment import control
@@ -134,3 +136,24 @@ def test_a_start_does_not_wait_for_a_problem_but_names_it_if_it_times_out(
     view.waits_for = "the ledger to take its offer"
     is_named = str(control.trouble_of(tmp_path, view, is_starting=True)).endswith("because of X; fix: do Y")
     assert is_named == (code in ("ledger_halted", "second_copy"))
+
+
+def test_the_status_of_a_full_disk_has_one_fix(
+    config: NodeConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(control, "load_config", lambda path: config)
+    view = Mock(removed=False, waits_for="disk space: X", peers=2, problems=(NodeProblem("disk_full", "X", "do Y"),))
+    assert str(control.trouble_of(tmp_path, view)).endswith("disk space: X; fix: do Y")
+    view.waits_for += "; fix: do Z"  # as a node of release 0.4.0 reports it
+    assert str(control.trouble_of(tmp_path, view)).endswith("disk space: X; fix: do Z; or do Y")
+
+
+@pytest.mark.parametrize(
+    ("protocol", "problems", "may_be_old"), [(9, (), True), (9, ("disk_full",), False), (11, (), False)]
+)
+def test_the_release_of_a_silent_member_is_not_guessed(
+    protocol: int, problems: tuple[str, ...], may_be_old: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    member = MemberRelease("00", "p", True, None, None, problems)
+    say_protocol(ReleasesView(protocol, 0, (member,)))
+    assert (release_cells(member), "0.2.0" in capsys.readouterr().err) == (("?", "?"), may_be_old)

@@ -80,9 +80,10 @@ def asked_releases() -> ReleasesView | None:
 
 
 def release_cells(member: MemberRelease | None) -> tuple[str, str]:
+    """Return the release and the protocol that the member has reported, for the table of members."""
     if member is None or not member.reachable:
         return "-", "-"
-    return (member.release, str(member.protocol)) if member.release else ("0.2.0?", "9?")
+    return (member.release, str(member.protocol)) if member.release else ("?", "?")
 
 
 def say_protocol(view: ReleasesView | None) -> None:
@@ -91,5 +92,8 @@ def say_protocol(view: ReleasesView | None) -> None:
         return
     is_behind = view.protocol < min((one.protocol or 0 for one in view.members if one.reachable), default=0)
     render.note(f"protocol {view.protocol} is in force" + ("; next: quorate network upgrade" if is_behind else ""))
-    if any(one.reachable and not one.release for one in view.members):
-        render.note("0.2.0? means that a member has not reported its release, which 0.2.0 cannot do")
+    if silent := [one for one in view.members if one.reachable and not one.release]:
+        # Release 0.2.0 speaks only protocol 9, and reports no problems either.
+        may_be_old = view.protocol <= 9 and not all(one.problems for one in silent)
+        ending = ", which 0.2.0 cannot do" if may_be_old else "; see quorate node status there"
+        render.note(f"? means that a member has not reported its release{ending}")

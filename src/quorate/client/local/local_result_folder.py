@@ -14,6 +14,7 @@ from typing import NamedTuple
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import locked
+from quorate.execute.runtimes.folder import VARIABLE
 from quorate.execute.sandbox.disk_tree import remove_tree
 from quorate.files.free_space import find_nearest_folder
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
@@ -47,6 +48,10 @@ class LocalResultFolder:
             said = f"{parent}: {fault.strerror}"
             if fault.errno in DISK_FULL_CODES:
                 raise DiskFull(said, field="out", fix="free some space, and run it again") from None
+            if parent.parent == NativeStore().folder.absolute():
+                variable = VARIABLE if os.environ.get(VARIABLE) else "XDG_CACHE_HOME"
+                fix = f"make the cache writable, or set {variable} to a directory that you can write to"
+                raise InvalidField(said, field="cache", fix=fix) from None
             raise InvalidField(said, field="out", fix="choose a directory that you can write to: --out DIR") from None
         self.close = weakref.finalize(self, _remove, self.path, lock, os.getpid())
 

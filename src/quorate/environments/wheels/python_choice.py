@@ -37,7 +37,6 @@ USABLE_SINCE = {
 AS_OF = "--as-of"
 DEPRECATION_RELEASES = 2
 """Python keeps a feature for at least so many releases after it has begun to warn of it."""
-_RANGE = f"Python {PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
 
 
 class PythonChoice(NamedTuple):
@@ -88,16 +87,20 @@ def choose_python(
     catalog: Catalog,
     *,
     follows_pins: bool = False,
+    limits: Sequence[PythonRequest] = (),
 ) -> PythonChoice:
     """Choose the version of Python for a native job.
 
     `syntax` has what the sources need. `hints` are versions that the user has worked with, the most telling first.
     Without a hint, a choice that `follows_pins` also avoids a Python for which the pinned packages were not made,
-    although they can be installed on it. Raises UnmetPin, or a WorldError if an index fails.
+    although they can be installed on it. `limits` are those of Quorate's own code, which the user cannot change.
+    Raises UnmetPin, or a WorldError if an index fails.
     """
     warnings: list[str] = []
-    written = [_require_supported(one, declarations.nearest, warnings) for one in declarations.python_requests]
-    requests = [*written, *syntax]
+    supported = _allowed_by_all(limits)
+    stated = declarations.python_requests
+    written = [_require_supported(one, declarations.nearest, warnings, supported, stated) for one in stated]
+    requests = [*written, *limits, *syntax]
     allowed = _allowed_by_all(requests)
     if exact := next((request for request in requests if request.patch_release), None):
         return PythonChoice(exact.patch_release, exact.place, True, tuple(warnings))
@@ -172,21 +175,32 @@ def _best_for_pins(
     return best, place if best != candidates[0] else ""
 
 
-def _require_supported(request: PythonRequest, nearest: bool, warnings: list[str]) -> PythonRequest:
-    if any(map(request.allows, PYTHON_VERSIONS)):
+def _require_supported(
+    request: PythonRequest,
+    nearest: bool,
+    warnings: list[str],
+    supported: Sequence[str] = PYTHON_VERSIONS,
+    others: Sequence[PythonRequest] = (),
+) -> PythonRequest:
+    """Return the request if a `supported` version meets it. Otherwise raise UnmetPin, or with `nearest` return the
+    closest version that the `others` allow."""
+    if any(map(request.allows, supported)):
         return request
+    limit = f"Python {supported[0]} to {supported[-1]}"
     is_newer = any(request.allows(f"3.{minor}") for minor in range(15, 30))
-    closest = PYTHON_VERSIONS[-1 if is_newer else 0]
-    if not (is_newer or any(map(request.allows, ("2.6", "2.7", *(f"3.{minor}" for minor in range(6)))))):
+    if not (is_newer or any(map(request.allows, ("2.6", "2.7", *(f"3.{minor}" for minor in range(15)))))):
         what = f"{request.versions[:40]!r} allows no version of Python"
-        raise UnmetPin(what, field=request.place, limit=_RANGE, fix="correct the version")
+        raise UnmetPin(what, field=request.place, limit=limit, fix="correct the version")
+    for other in others:
+        supported = list(filter(other.allows, supported)) or supported
+    closest = supported[-1 if is_newer else 0]
     if not nearest:
         what = f"the project asks for Python {request.versions}, which a job cannot run"
         fix = f"try Python {closest} with {NEAREST}"
-        if request.allows(PYTHON_2_VERSION):
+        if request.allows(PYTHON_2_VERSION) and closest == PYTHON_VERSIONS[0]:
             what = f"the project asks for Python {request.versions}, in which a job can run only plain scripts"
             fix = fix if request.place == COMMAND else f"{PYTHON_2_FIX}, or {fix}"
-        raise UnmetPin(what, field=request.place, limit=_RANGE, fix=fix)
+        raise UnmetPin(what, field=request.place, limit=limit, fix=fix)
     said = f"the job runs on Python {closest}, not on {request.versions} as {request.place} specifies"
     warnings.append(VersionNote(said))
     return PythonRequest(closest, request.place)

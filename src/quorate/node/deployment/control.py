@@ -301,7 +301,7 @@ def trouble_of(home: Path, view: NodeView | None, *, is_starting: bool = False) 
     for problem in view.problems[:1]:
         if problem.code in ("second_copy", "ledger_halted"):
             message, fix = f"{message}, because {problem.cause}", problem.fix
-        elif problem.code == "ledger_unreachable" and view.peers:
+        elif problem.code == "disk_full" or (problem.code == "ledger_unreachable" and view.peers):
             fix = problem.fix
     return WorldError(message, field="node", fix=fix)
 

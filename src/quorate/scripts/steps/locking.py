@@ -194,7 +194,9 @@ class _PythonJob:
         in_charge = self._files.python_source is not None
         syntax = list(self._syntax_needs())
         follows_pins = self._needs.follows_pins and not in_charge
-        choice = choose_python(self._declarations, syntax, hints, self._catalog, follows_pins=follows_pins)
+        choice = choose_python(
+            self._declarations, syntax, hints, self._catalog, follows_pins=follows_pins, limits=self._needs.pythons
+        )
         if in_charge and not choice.is_required:
             choice = self._let_conda_choose(choice)
         declared = self._declarations.for_python(choice.assumed_version)
@@ -249,7 +251,6 @@ class _PythonJob:
         return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.python_source.name)
 
     def _syntax_needs(self) -> Iterator[PythonRequest]:
-        yield from self._needs.pythons
         if self._is_function:  # the package `quorate` in a job has the syntax of the Pythons that can call it
             yield PythonRequest(f">={FUNCTION_PYTHON_MIN}", "a function with @quorate.job")
         for read in self._needs.steps:

@@ -12,10 +12,14 @@ from pathlib import Path
 import pytest
 from tests.support.native import native_visible
 
-from quorate.hosting.merkle_dag import EMPTY_FOLDER
+from quorate.hosting.head_chain import build_first_head
+from quorate.hosting.keys import ServiceKey
+from quorate.hosting.merkle_dag import EMPTY_FOLDER, put_release
 from quorate.model.web import WebRequest
 from quorate.products.services.client.local_start import NO_STATE, find_start_fault
 from quorate.products.services.client.release_builder import packed
+from quorate.products.services.rules.slot_execution import ServiceProgram
+from quorate.products.services.rules.trial import Trial
 from quorate.products.services.runtime.native.harness_files import native_harness_files
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 from quorate.products.services.runtime.workers import local_runner
@@ -364,13 +368,17 @@ def test_libraries_do_not_take_the_app_for_an_interactive_prompt(tmp_path: Path)
 @pytest.mark.parametrize(
     ("mode", "fault"), [("x", "on a second import, the app failed with FileExistsError"), ("w", "")]
 )
-def test_the_start_check_finds_an_import_that_works_only_once(tmp_path: Path, mode: str, fault: str) -> None:
+def test_start_check_and_trial_find_an_import_that_works_only_once(tmp_path: Path, mode: str, fault: str) -> None:
     (tmp_path / "app.py").write_text(f"open('marker', {mode!r}).close()" + TRIVIAL)
     with native_visible(), asyncio.Runner() as loop:
         release, pieces, _ = packed(f"{tmp_path / 'app.py'}:app", edition=3)
         runner = local_runner()
         try:
             why, _ = loop.run(find_start_fault(runner, release, NO_STATE, pieces))
+            program = ServiceProgram(ServiceKey(bytes(32)), runner, pieces)
+            trial = Trial(program, "app", build_first_head(bytes(32)), put_release(pieces, release), BEGIN_S * 1000)
+            shown = loop.run(trial.run(()))
         finally:
             loop.run(runner.close())
     assert why.partition(";")[0] == fault
+    assert (shown.verdict, fault in "".join(shown.lines)) == ("failed" if fault else "good", True)

@@ -29,6 +29,9 @@ from quorate.products.services.client.release_builder import PackedRelease, Pack
 from quorate.products.services.runtime.runner_interface import AppEnd
 
 APP = "def app(environ, start_response): ...\n"
+UNUSED_PACKAGE = {"app.py": APP, "requirements.txt": "fast"}
+UNLOCKABLE = {"app.py": APP, "requirements.txt": "fast==7.0"}
+NEAREST = PackOptions(versions=VersionOptions(nearest=True))
 
 
 @pytest.fixture(autouse=True)
@@ -135,20 +138,56 @@ async def test_a_failed_start_names_the_packages_that_were_left_out() -> None:
     assert fault.fix.startswith("make the app do without foreign==1.0, which --nearest-versions has left out")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("why", "blames_app"), [("ModuleNotFoundError: fast", False), ("NameError: x", True)])
 async def test_a_failed_fallback_ends_with_the_cause_and_the_fix_of_edition_3(why: str, blames_app: bool) -> None:
-    fault = await fail_to_start(pack({"app.py": APP, ".python-version": "3.7"})[0], why)
-    assert fault.message.startswith("edition 3 failed: python: .python-version asks for Python 3.7")
+    fault = await fail_to_start(pack(UNLOCKABLE)[0], why)
+    assert fault.message.startswith("edition 3 failed: ")
     assert fault.message.endswith(why)
-    assert fault.fix.startswith("for edition 3, correct one of them")
+    assert fault.fix.startswith("for edition 3, ")
     assert ("--edition 3" in fault.fix, "correct the app" in fault.fix) == (False, blames_app)
 
 
-def test_an_app_that_edition_3_cannot_lock_deploys_as_before() -> None:
-    app, notes = pack({"app.py": APP, ".python-version": "3.7"})
+@pytest.mark.slow
+def test_an_app_deploys_without_a_package_that_cannot_be_locked_unless_it_imports_that() -> None:
+    app, notes = pack(UNLOCKABLE)
     assert (app.release.app_edition, "using edition 2 instead" in notes) == (2, True)
-    with pytest.raises(UserError, match=r"edition 3 asks for Python >=3\.9"):
+    with pytest.raises(UserError, match="fast"):
         pack({}, edition=3)
+    with pytest.raises(UserError, match="fast"):
+        pack({"app.py": "def app(environ, start_response):\n    import fast\n"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("files", "python"),
+    [
+        ({"runtime.txt": "python-3.7.5"}, "3.9"),
+        ({"runtime.txt": "python-2.7.18"}, "3.9"),
+        ({"runtime.txt": "python-3.8.1", ".python-version": "3.11"}, "3.11"),
+        ({"Pipfile": '[requires]\npython_version = "3.6"'}, "3.9"),
+        ({"pyproject.toml": '[tool.poetry.dependencies]\npython = "~3.8"'}, "3.9"),
+    ],
+)
+async def test_an_old_python_stops_and_the_advice_keeps_the_pins(files: dict[str, str], python: str) -> None:
+    wheel("flask", {"flask.py": "old"}, version="1.1")
+    wheel("flask", {"flask.py": ""}, version=OLDEST["flask"])
+    with pytest.raises(UserError, match="which a service cannot run") as refusal:
+        pack({"app.py": "import flask\n" + APP, "requirements.txt": "flask==1.1", **files})
+    assert refusal.value.fix == f"try Python {python} with --nearest-versions"
+    app, notes = pack({}, NEAREST)
+    assert (lock_of(app).python, files_of(app)[".packages/flask.py"]) == (python, b"old")
+    assert f"the app runs on Python {python}, not on" in notes
+    assert "asks for" not in (await fail_to_start(app, "AssertionError")).fix
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("listed", ["flask==0.9", "fast==7.0\nplain==0.9"])
+def test_a_pin_that_cannot_be_locked_is_not_replaced(listed: str) -> None:
+    wheel("flask", {"flask.py": ""}, version=OLDEST["flask"])
+    wheel("plain", {"plain.py": ""})
+    with pytest.raises(UserError, match="--nearest-versions"):
+        pack({"app.py": APP, "requirements.txt": listed})
 
 
 @pytest.mark.slow
@@ -158,16 +197,18 @@ async def test_a_chosen_edition_3_gives_way_if_nobody_offers_it() -> None:
             raise CohortTooLarge("nobody offers it")
         return app.release.app_edition
 
-    app, notes = pack({"app.py": APP, ".python-version": "3.13"})[0], list[str]()
+    app, notes = pack(UNUSED_PACKAGE)[0], list[str]()
     assert await attempt_with_fallback(app, attempt, notes.append, may_fall_back=True) == 2
     assert "nobody offers it" in notes[1]
     with pytest.raises(CohortTooLarge):
         await attempt_with_fallback(pack({}, edition=3)[0], attempt, notes.append, may_fall_back=True)
+    with pytest.raises(CohortTooLarge, match=r"pass --edition 2, although .*Python 3\.13"):
+        await attempt_with_fallback(pack({".python-version": "3.13"})[0], attempt, notes.append, may_fall_back=True)
 
 
 @pytest.mark.slow
 async def test_edition_2_takes_over_from_a_failed_start_only_after_its_traceback() -> None:
-    app, notes = pack({"app.py": APP, ".python-version": "3.13"})[0], list[str]()
+    app, notes = pack(UNUSED_PACKAGE)[0], list[str]()
 
     async def attempt(app: PackedRelease) -> int:
         if app.release.is_native:
@@ -175,12 +216,14 @@ async def test_edition_2_takes_over_from_a_failed_start_only_after_its_traceback
         return app.release.app_edition
 
     fault = BadScript("the members could not start it")
-    with pytest.raises(BadScript, match=r"pass --edition 2, although .*Python 3\.13"):
+    with pytest.raises(BadScript, match="pass --edition 2, although fast needs"):
         await attempt_with_fallback(app, attempt, notes.append, may_fall_back=True)
     notes.clear()
     fault = explain_start_fault(app.release, "ImportError", b"Traceback\n", notes.append)
     assert await attempt_with_fallback(app, attempt, notes.append, may_fall_back=True) == 2
-    assert (notes[0], "although .python-version asks for Python 3.13" in notes[3]) == ("  Traceback", True)
+    assert (notes[0], "although fast needs compiled code" in notes[3]) == ("  Traceback", True)
+    with pytest.raises(BadScript, match="ImportError"):
+        await attempt_with_fallback(pack({".python-version": "3.13"})[0], attempt, notes.append, may_fall_back=True)
 
 
 async def test_a_failed_start_names_the_settings_that_were_not_uploaded() -> None:
@@ -194,6 +237,7 @@ async def test_a_failed_start_names_the_settings_that_were_not_uploaded() -> Non
         await attempt_with_fallback(pack({}, PackOptions(files=(".env",)))[0], attempt, print, may_fall_back=True)
 
 
+@pytest.mark.slow
 async def test_a_fallback_is_announced_before_its_slow_work(monkeypatch: pytest.MonkeyPatch) -> None:
     async def attempt(app: PackedRelease) -> None:
         raise explain_start_fault(app.release, "KeyError: 'URL'", b"", print)
@@ -201,22 +245,24 @@ async def test_a_fallback_is_announced_before_its_slow_work(monkeypatch: pytest.
     def pack_slowly(*arguments: object, **named: object) -> None:
         raise TimeoutError
 
-    app, notes = pack({"app.py": APP, ".env": "URL=1", ".python-version": "3.13"})[0], list[str]()
+    app, notes = pack(UNUSED_PACKAGE | {".env": "URL=1"})[0], list[str]()
     monkeypatch.setattr("quorate.products.services.client.edition_fallback.pack_in_webassembly", pack_slowly)
     with pytest.raises(TimeoutError):
         await attempt_with_fallback(app, attempt, notes.append, may_fall_back=True)
     assert "can take minutes; if the app only lacks the values in .env" in notes[0]
 
 
+@pytest.mark.slow
 def test_a_command_that_is_new_since_the_last_release_does_not_fall_back() -> None:
-    with pytest.raises(UserError, match=r"pass --edition 2, although .*Python 3\.7"):
-        pack({"app.py": APP, ".python-version": "3.7"}, PackOptions(upload_bytes=2**21))
+    with pytest.raises(UserError, match="pass --edition 2, although fast needs"):
+        pack(UNLOCKABLE, PackOptions(upload_bytes=2**21))
 
 
-def test_the_fallback_names_each_version_that_it_replaces() -> None:
+def test_edition_2_names_each_version_that_it_replaces() -> None:
     wheel("flask", {"flask.py": ""}, version=OLDEST["flask"])
-    notes = pack({"app.py": "import flask\n" + APP, "requirements.txt": "flask==0.9", ".python-version": "3.7"})[1]
-    assert "warning: using edition 2 instead, although .python-version asks for Python 3.7" in notes
+    files = {"app.py": "import flask\n" + APP, "requirements.txt": "flask==0.9", ".python-version": "3.7"}
+    notes = pack(files, edition=2)[1]
+    assert "warning: .python-version asks for Python 3.7, and edition 2 has" in notes
     assert f"flask {OLDEST['flask']}; --edition 3 keeps the project's versions" in notes
 
 

@@ -62,7 +62,7 @@ class VersionOptions:
     as_of: str = ""
     """In edition 3, give unpinned packages their newest versions on this date: 2023-03-01, or `commit`."""
     nearest_versions: bool = False
-    """In edition 3, accept the nearest version of a package whose pinned version cannot run."""
+    """In edition 3, accept the nearest version of Python or of a package if the pinned one cannot run."""
     packages_from: Path | None = None
     """In edition 3, read the packages from this file only (default: the project's files)."""
 

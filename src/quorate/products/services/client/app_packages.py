@@ -30,7 +30,7 @@ from quorate.errors import MissingPackage, TooLarge
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import ProgressNote
-from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative
+from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative, PrefersNative
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, bcrypt_files
 from quorate.scripts.languages.python.package_collector import PackageGathering
 
@@ -203,21 +203,29 @@ class AppPackages:
         """Raise NeedsNative if the project's files show that edition 2 would not run it as written."""
         if self._needs_pydantic_core(modules):
             raise NeedsNative("FastAPI needs pydantic-core, which is compiled")
-        python = ".".join(self._runtime.runtime.version.split(".")[:2])
-        for request in ProjectFiles(self._project.folder, VersionOptions()).python_requests:
-            if not request.allows(python):
-                raise NeedsNative(f"{request}, and edition 2 has {python}")
+        if mismatch := self.describe_other_python():
+            raise NeedsNative(mismatch)
         names = self._project.required if self._project.lines else ()
         if old := sorted(name for name in names if name in OLDEST and self._is_older(name, OLDEST[name])):
             raise NeedsNative(f"edition 2 would replace the project's version of {some(old, len(old))}")
         self._require_versions({name: version for name, version in self._runtime.packages.items() if name in names})
 
-    def require_fit(self) -> None:
+    def describe_other_python(self) -> str:
+        """Return which file of the project excludes the runtime's Python, or an empty text. Raises a UserError."""
+        python = ".".join(self._runtime.runtime.version.split(".")[:2])
+        for request in ProjectFiles(self._project.folder, VersionOptions()).python_requests:
+            if not request.allows(python):
+                return f"{request}, and edition {self._edition} has {python}"
+        return ""
+
+    def require_fit(self, *, lacks_import: bool) -> None:
         """Raise NeedsNative if `files` has left out a compiled package, or has replaced a version."""
+        versions = {name: package.version for name, package in self._chosen.items()}
         for name, fault in self.refused.items():
             if "compiled" in fault.message and not _DRIVERS.fullmatch(name):
-                raise NeedsNative(f"{name} needs compiled code")
-        self._require_versions({name: package.version for name, package in self._chosen.items()})
+                kind = NeedsNative if lacks_import or self._list_changed(versions) else PrefersNative
+                raise kind(f"{name} needs compiled code")
+        self._require_versions(versions)
 
     def _require_versions(self, versions: Mapping[str, str]) -> None:
         if changed := [f"{name} with {versions[name]}" for name in self._list_changed(versions)]:

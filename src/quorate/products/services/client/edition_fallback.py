@@ -1,4 +1,4 @@
-"""Deploys a new app in edition 2 if edition 3 was chosen for it and cannot be had, as release 0.3.0 would have."""
+"""Deploys a new app in edition 2 if edition 3 cannot be had, and was chosen only for a package that is not imported."""
 
 from __future__ import annotations
 
@@ -34,6 +34,8 @@ async def attempt_with_fallback(
         choice = getattr(app, "choice", None)
         is_about_edition = not isinstance(fault, InvalidField) or fault.field == "edition"
         if not (may_fall_back and is_about_edition and app.release.is_native and choice):
+            raise
+        if isinstance(fault, BadScript) and not choice.is_optional:
             raise
         hides_traceback = isinstance(fault, BadScript) and not isinstance(fault.__cause__, LogShown)
         line = "checking whether edition 2 can run the app instead, which can take minutes"

@@ -22,6 +22,10 @@ class NeedsNative(Exception):
     """Edition 2 would not run the app as it is written. The text says why."""
 
 
+class PrefersNative(NeedsNative):
+    """Edition 2 has the project's versions, and only lacks a listed package that the app does not import."""
+
+
 class ServicePast(NamedTuple):
     """`edition` is None if neither of the last two versions is a Python app."""
 

@@ -22,7 +22,8 @@ from quorate.products.services.client import rollout
 from quorate.products.services.client.app_obstacles import TO_SQLITE, needs_database_server
 from quorate.products.services.client.import_salt import salted
 from quorate.products.services.rules.slot_execution import FAULT_BYTES, NO_START, START
-from quorate.products.services.runtime.runner_interface import IMPORT_FAILED, AppCall, AppRunner, AppState
+from quorate.products.services.rules.trial import describe_failed_import
+from quorate.products.services.runtime.runner_interface import AppCall, AppRunner, AppState
 
 NO_STATE = AppState(EMPTY_FOLDER, 0)
 _PROBE = WebRequest("GET", OWN_PATHS + "warm", (), b"")
@@ -75,11 +76,10 @@ async def find_start_fault(runner: AppRunner, release: Release, state: AppState,
     if not why and end.reply.status != 200:
         why = end.reply.body[:FAULT_BYTES].decode(errors="replace").strip() or f"status {end.reply.status}"
     if release.is_native and not why:
-        # Requests are served by a second import, on the state that the start has left, and that can fail by itself.
         probe = AppCall(_PROBE, "visitor", 0, now_ms(), secrets.token_bytes(DIGEST_BYTES), is_read=True)
         (read,) = await runner.run(release, end.state, [probe], pieces)
-        if (said := read.reply.body[:FAULT_BYTES].decode(errors="replace").strip()).startswith(IMPORT_FAILED):
-            return f"on a second import, {said.removeprefix(IMPORT_FAILED)}", read.log
+        if why := describe_failed_import(read.reply):
+            return why, read.log
     return why, end.log
 
 

@@ -6,12 +6,13 @@ import os
 import re
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from quorate.environments.import_reach import Reach
 from quorate.environments.pure.importing_script import Importer
-from quorate.errors import BadScript, MissingPackage, TooLarge, UnreadableFile
+from quorate.errors import BadScript, MissingPackage, TooLarge, UnreadableFile, UserError
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.script_source import python_source
 from quorate.files.user_notes import ProgressNote
@@ -159,6 +160,10 @@ def _packages(
     modules = {one.name for one in imported if one.reach or one.name in _WSGI}
     if edition is None:
         gathering.require_plain_fit(modules)
+    else:
+        with suppress(UserError):  # these editions do not need a readable lock file
+            if mismatch := gathering.describe_other_python():
+                note(f"warning: {mismatch}, so requests may fail although the app starts")
     later: list[str] = []  # these notes would be wrong for edition 3
     try:
         packages = gathering.files(
@@ -168,12 +173,13 @@ def _packages(
         if edition is None:
             raise NeedsNative("the packages are too large for edition 2") from None
         raise
-    if edition is None:
-        gathering.require_fit()
-    for line in later:
-        note(line)
     brought = {inner.partition("/")[0].removesuffix(".py") for inner in packages}
     lacking = {one.name: one for one in sorted(imported, key=lambda one: one.reach) if one.name not in brought}
+    if edition is None:
+        needed = {one.name for one in lacking.values() if one.reach} - sys.stdlib_module_names
+        gathering.require_fit(lacks_import=bool(needed))
+    for line in later:
+        note(line)
     faults = [_missing(one, gathering, runtime) for one in lacking.values()]
     for one in lacking.values() if edition is None else ():
         if one.reach is Reach.SURELY and one.name not in sys.stdlib_module_names:

@@ -39,7 +39,7 @@ from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.products.services.client import app_files
 from quorate.products.services.client.app_obstacles import check_obstacles
 from quorate.products.services.client.app_search import AppPlace, find_app
-from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative
+from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative, PrefersNative
 from quorate.products.services.client.migration_commands import name_missing_migration, translate_command
 from quorate.products.services.client.site_files import (
     INDEX,
@@ -114,11 +114,13 @@ class PackedRelease(NamedTuple):
 
 
 class NativeChoice(NamedTuple):
-    """Edition 3 was chosen for the `reason`, and not by the user. `pack` takes other options and another edition."""
+    """Edition 3 was chosen for the `reason`, and not by the user. `pack` takes other options and another edition.
+    The choice `is_optional` if edition 2 has the project's Python, its versions, and all that the app imports."""
 
     reason: str
     options: PackOptions
     pack: Callable[..., PackedRelease]
+    is_optional: bool = False
 
 
 class RepackableRelease(PackedRelease):
@@ -167,13 +169,14 @@ def pack_in_webassembly(
 ) -> PackedRelease:
     """Pack an app for edition 2, because `fault` keeps it from edition 3. Raises that error if this fails too.
 
-    This only keeps the commands of release 0.3.0 working. With an option that it lacked, the owner has to decide."""
+    This only keeps the commands of release 0.3.0 working. With an option that it lacked, the owner has to decide.
+    The same holds if edition 2 would change the app, because no trial shows whether its writes still work."""
     told: list[str] = []
     try:
         app = choice.pack(choice.options._replace(note=told.append), edition=EDITION)
     except UserError:
         raise fault from None
-    if hides_traceback or choice.options.upload_bytes:
+    if hides_traceback or choice.options.upload_bytes or not choice.is_optional:
         fault.fix = "; or ".join(filter(None, (fault.fix, f"pass --edition 2, although {choice.reason}")))
         raise fault
     note(f"edition 3 failed: {fault}")
@@ -270,7 +273,7 @@ def _pack_python(
     try:
         return pack(edition)
     except NeedsNative as need:
-        choice = NativeChoice(str(need), options._replace(note=_silent), again)
+        choice = NativeChoice(str(need), options._replace(note=_silent), again, isinstance(need, PrefersNative))
     if options.fuel:
         options.note(f"warning: --fuel keeps the app on edition 2, although {choice.reason}; omit it to get edition 3")
         return pack(EDITION)
@@ -278,6 +281,8 @@ def _pack_python(
     try:
         app = pack(NATIVE_EDITION)
     except (UserError, WorldError) as fault:
+        if not choice.is_optional:
+            raise
         return cast(RepackableRelease, pack_in_webassembly(choice, fault, options.note))
     app.choice = choice
     return app

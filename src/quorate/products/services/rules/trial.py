@@ -21,8 +21,8 @@ from quorate.model.service_slot import MessageOrigin, ServiceHead
 from quorate.model.units import KIB, Digest
 from quorate.model.web import OWN_PATHS, WebHeader, WebReply, WebRequest, header_of
 from quorate.products.services.rules.admission import is_visitors_request
-from quorate.products.services.rules.slot_execution import NO_RELEASE, ServiceProgram, state_of
-from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
+from quorate.products.services.rules.slot_execution import FAULT_BYTES, NO_RELEASE, NO_START, ServiceProgram, state_of
+from quorate.products.services.runtime.runner_interface import IMPORT_FAILED, AppCall, AppEnd, AppState
 
 PAGES_MAX = 12
 PAGE_BYTES, LINKS_MAX = 256 * KIB, 200
@@ -86,9 +86,12 @@ class Trial:
         end = await self._program.start(self._head, self._release, self._time_ms)
         if end.reply.status != 200:
             return TrialShown("failed", (_text(end.reply),))
+        first_page = await self._get(self._release, end.state, "/")
+        if why := describe_failed_import(first_page.reply):
+            return TrialShown("failed", ((NO_START + why)[:SAID_CHARACTERS],))
         if self._head.release and self._can_survey(self._release):
             await self._compare_data(end.state, migrations)
-        await self._visit_pages(end.state)
+        await self._visit_pages(end.state, first_page)
         lines = (line[:SAID_CHARACTERS] for line in (*self._harms, *self._warnings))
         return TrialShown("harmful" if self._harms else "good", tuple(islice(lines, TRIAL_LINES_MAX)))
 
@@ -160,11 +163,11 @@ class Trial:
         except (msgspec.MsgspecError, UnicodeError):
             return None
 
-    async def _visit_pages(self, state: AppState) -> None:
+    async def _visit_pages(self, state: AppState, first_page: AppEnd) -> None:
         """Follows links from the first page. Of those that differ only in numbers, one stands for all."""
         paths, shapes = ["/"], {"/"}
         for path in islice(paths, PAGES_MAX):
-            end = await self._get(self._release, state, path)
+            end = first_page if path == "/" else await self._get(self._release, state, path)
             if end.reply.status >= 400:
                 await self._note_failure(path, end)
             for link in self._links(path, end.reply):
@@ -206,6 +209,16 @@ class Trial:
         seed = program.key.keyed("trial seed", path.encode())
         call = AppCall(self._request(path), origin, self._head.count, self._time_ms, seed, is_read=True)
         return (await program.runner.run(release, state, [call], program.pieces))[0]
+
+
+def describe_failed_import(reply: WebReply) -> str:
+    """Return why an app that has started could not be imported for a request, or an empty text.
+
+    A native app serves requests from a second import, on the state that its start has left. That can fail by itself."""
+    said = reply.body[:FAULT_BYTES].decode(errors="replace").strip()
+    if reply.status < 500 or not said.startswith(IMPORT_FAILED):
+        return ""
+    return f"on a second import, {said.removeprefix(IMPORT_FAILED)}"
 
 
 def _lost_columns(old: _Table, new: _Table) -> list[str]:

@@ -25,6 +25,7 @@ class Chunk(NamedTuple):
     line: int
     code: str
     is_sure: bool
+    is_cached: bool = False
 
 
 class Document(NamedTuple):
@@ -64,4 +65,5 @@ def _split_chunks(text: str, is_sure: bool) -> Iterator[Chunk]:
         options = "\n".join([start["options"] or "", *(code for code in body if code.startswith("#|"))])
         if not re.search(r"\beval *[=:] *(F|FALSE|false)\b", options):
             is_conditional = re.search(r"\beval *[=:] *+(?!(T|TRUE|true)\b)|\berror *[=:] *[Tt]", options)
-            yield Chunk(start["engine"].lower(), number + 1, "\n".join(body), is_sure and not is_conditional)
+            is_cached = bool(re.search(r"\bcache *[=:] *+(?!(F|FALSE|false)\b)", options))
+            yield Chunk(start["engine"].lower(), number + 1, "\n".join(body), is_sure and not is_conditional, is_cached)

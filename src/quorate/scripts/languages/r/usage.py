@@ -117,6 +117,8 @@ class RUsage:
             self.uses.append(Use(package, path, is_step))
         for chunk in document.chunks:
             place = f"{path}:{chunk.line - 1}"
+            if chunk.is_cached:  # knitr needs it to find the variables of the chunk
+                self.uses.append(Use("codetools", place, False))
             if chunk.engine == "python":
                 self.uses.append(Use("reticulate", place, False))
             elif chunk.engine in known_packages.COMPILED_ENGINES:
