@@ -266,6 +266,11 @@ def test_edition_2_names_each_version_that_it_replaces() -> None:
     assert f"flask {OLDEST['flask']}; --edition 3 keeps the project's versions" in notes
 
 
+def test_an_app_in_python_2_is_not_given_an_option_of_run() -> None:
+    with pytest.raises(BadScript, match="if this is Python 2, port the app"):
+        pack({"app.py": APP + "print 'up'"})
+
+
 def test_fuel_says_that_it_keeps_an_app_from_edition_3() -> None:
     app, notes = pack({"app.py": APP, ".python-version": "3.13"}, PackOptions(fuel=10**9))
     assert (app.release.app_edition, "--fuel keeps the app on edition 2, although" in notes) == (2, True)

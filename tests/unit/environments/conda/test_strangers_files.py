@@ -83,3 +83,9 @@ def test_the_vectors_of_a_block_are_read_once_for_all_its_installers():
     code = "{\n" + 'BiocManager::install(c("aa"))\n' * 500 + "}"
     usage = RUsage({"a.R": code.encode()})
     assert 0 < sum(use.package == "aa" for use in usage.uses) <= 1000
+
+
+def test_a_cached_chunk_needs_codetools() -> None:
+    starts = ("{r fit, cache=TRUE}", "{r}\n#| cache: true", "{r, cache = FALSE}", "{r}")
+    usages = (RUsage({"a.Rmd": f"```{start}\n1\n```\n".encode()}) for start in starts)
+    assert [any(use.package == "codetools" for use in one.uses) for one in usages] == [True, True, False, False]

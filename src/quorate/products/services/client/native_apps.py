@@ -75,7 +75,8 @@ def _advise_on_python(python: PythonChoice) -> str:
     """Return the part of the fix for a failed start that names the app's Python and the way to another."""
     doubt = f"if the app or its packages do not fit Python {python.minor}"
     if python.is_required and python.warnings:
-        return f"{doubt}, which is the nearest that a service can run, update them"
+        fixes = "update what is too old, or pass --as-of commit if an unpinned package is too new"
+        return f"{doubt}, which is the nearest that a service can run, {fixes}"
     if python.is_required:
         return f"{doubt}, which {python.place} asks for, change that"
     return f"{doubt}, which was chosen for it, {_NAME_PYTHON}"
