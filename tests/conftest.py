@@ -11,7 +11,6 @@ import gc
 import os
 import random
 import signal
-import sys
 import tempfile
 from collections.abc import Generator, Iterator
 from functools import lru_cache
@@ -89,12 +88,6 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_unconfigure() -> None:
-    """Close the loop that importing the harness of web apps creates. Otherwise its finalizer fails as Python exits."""
-    if module := sys.modules.get("quorate.products.services.guest.event_loop"):
-        module.LOOP.close()
-
-
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     for path in {item.path for item in items if item.get_closest_marker("slow")}:
         if "mark.slow" not in path.read_text(encoding="utf-8"):  # no shard would have the file

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -19,7 +20,7 @@ from quorate.hosting.merkle_dag import read_file, read_listing, walk_files
 from quorate.products.services.cli.serve_here import name_for
 from quorate.products.services.client.app_search import find_app
 from quorate.products.services.client.release_builder import PackOptions, packed
-from quorate.products.services.guest import for_flask_sqlalchemy
+from quorate.products.services.guest import for_flask_sqlalchemy, loading
 
 APP = "def app(environ, start_response): ...\n"
 FACTORY = "def create_app(mode=None): ...\n"
@@ -268,3 +269,10 @@ def test_code_for_flask_sqlalchemy_2_names_its_page_by_position() -> None:
     module.query.Query = type("Query", (), {"paginate": lambda self, **options: options})
     for_flask_sqlalchemy.adapt(module)
     assert module.query.Query().paginate(2, 9, error_out=False) == {"page": 2, "per_page": 9, "error_out": False}
+
+
+def test_the_startup_handlers_of_flask_1_run_without_ensure_sync() -> None:
+    app = SimpleNamespace(error_handler_spec={}, config={}, test_request_context=nullcontext)
+    app.before_first_request_funcs = [lambda: app.config.update(started=True)]
+    loading._start_flask(app)
+    assert app.config["started"]

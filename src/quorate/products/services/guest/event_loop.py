@@ -24,6 +24,9 @@ class Loop(asyncio.BaseEventLoop):
     _scheduled: list[Any]
     _now_s = 0.0
 
+    def __del__(self) -> None:
+        """It has nothing to close, and the inherited finalizer fails while Python exits."""
+
     def time(self) -> float:
         return self._now_s
 

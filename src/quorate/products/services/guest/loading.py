@@ -80,7 +80,10 @@ def _start_flask(app: Any) -> None:
         app.config["PROPAGATE_EXCEPTIONS"] = True
     while getattr(app, "before_first_request_funcs", None):  # each request would count as the first
         with app.test_request_context():
-            app.ensure_sync(app.before_first_request_funcs.pop(0))()
+            function = app.before_first_request_funcs.pop(0)
+            if hasattr(app, "ensure_sync"):  # Flask 1 has no asynchronous handlers
+                function = app.ensure_sync(function)
+            function()
 
 
 def is_a(value: object, module: str, name: str) -> bool:
