@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Self, cast
@@ -30,6 +31,7 @@ from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.import_policy import check_program
 from quorate.files.file_formatting import some
+from quorate.files.script_source import PYTHON_2_FIX
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.model.codec import decode, encode
 from quorate.model.program import NATIVE
@@ -39,7 +41,7 @@ from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.products.services.client import app_files
 from quorate.products.services.client.app_obstacles import check_obstacles
 from quorate.products.services.client.app_search import AppPlace, find_app
-from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative
+from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative, PrefersNative
 from quorate.products.services.client.migration_commands import name_missing_migration, translate_command
 from quorate.products.services.client.site_files import (
     INDEX,
@@ -114,11 +116,13 @@ class PackedRelease(NamedTuple):
 
 
 class NativeChoice(NamedTuple):
-    """Edition 3 was chosen for the `reason`, and not by the user. `pack` takes other options and another edition."""
+    """Edition 3 was chosen for the `reason`, and not by the user. `pack` takes other options and another edition.
+    The choice `is_optional` if edition 2 has the project's Python, its versions, and all that the app imports."""
 
     reason: str
     options: PackOptions
     pack: Callable[..., PackedRelease]
+    is_optional: bool = False
 
 
 class RepackableRelease(PackedRelease):
@@ -167,13 +171,14 @@ def pack_in_webassembly(
 ) -> PackedRelease:
     """Pack an app for edition 2, because `fault` keeps it from edition 3. Raises that error if this fails too.
 
-    This only keeps the commands of release 0.3.0 working. With an option that it lacked, the owner has to decide."""
+    This only keeps the commands of release 0.3.0 working. With an option that it lacked, the owner has to decide.
+    The same holds if edition 2 would change the app, because no trial shows whether its writes still work."""
     told: list[str] = []
     try:
         app = choice.pack(choice.options._replace(note=told.append), edition=EDITION)
     except UserError:
         raise fault from None
-    if hides_traceback or choice.options.upload_bytes:
+    if hides_traceback or choice.options.upload_bytes or not choice.is_optional:
         fault.fix = "; or ".join(filter(None, (fault.fix, f"pass --edition 2, although {choice.reason}")))
         raise fault
     note(f"edition 3 failed: {fault}")
@@ -246,6 +251,17 @@ def packed(
     return app
 
 
+@contextmanager
+def _advise_python_3() -> Iterator[None]:
+    """Replace the advice to choose Python 2, because only `run` has that option."""
+    try:
+        yield
+    except UserError as fault:
+        fault.fix = fault.fix.replace(PYTHON_2_FIX, "port the app to Python 3")
+        raise
+
+
+@_advise_python_3()
 def _pack_python(
     place: AppPlace,
     options: PackOptions,
@@ -270,7 +286,7 @@ def _pack_python(
     try:
         return pack(edition)
     except NeedsNative as need:
-        choice = NativeChoice(str(need), options._replace(note=_silent), again)
+        choice = NativeChoice(str(need), options._replace(note=_silent), again, isinstance(need, PrefersNative))
     if options.fuel:
         options.note(f"warning: --fuel keeps the app on edition 2, although {choice.reason}; omit it to get edition 3")
         return pack(EDITION)
@@ -278,6 +294,8 @@ def _pack_python(
     try:
         app = pack(NATIVE_EDITION)
     except (UserError, WorldError) as fault:
+        if not choice.is_optional:
+            raise
         return cast(RepackableRelease, pack_in_webassembly(choice, fault, options.note))
     app.choice = choice
     return app
@@ -371,6 +389,7 @@ def _make_native(release: Release, options: PackOptions) -> tuple[Release, tuple
     return native, (f"{NATIVE}:{native.native_entry}",)
 
 
+@_advise_python_3()
 def _app_at(path: str | os.PathLike[str], public: Sequence[str], note: Callable[[str], None]) -> AppPlace | None:
     """A folder with a first page and Python files can be meant in two ways, so the choice is told."""
     if shows_its_python(Path(path), public):
