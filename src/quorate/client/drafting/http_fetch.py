@@ -11,11 +11,13 @@ import socket
 import ssl
 import threading
 from collections.abc import Iterator
+from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote, urljoin, urlsplit
 
 from quorate.client.records.network_attempts import PLAIN_URL, SEND_DOWNLOAD
 from quorate.errors import TooLarge, UnsentFiles
+from quorate.execute.packages.retries import CutOff, StatusError, call_with_retries
 from quorate.files.file_formatting import file_size
 from quorate.model.job import INPUT_BYTES_MAX
 
@@ -46,7 +48,7 @@ def fetch(url: str, bytes_max: int, *, allows_private: bool) -> list[Response]:
         if not PLAIN_URL.fullmatch(target):
             raise UnsentFiles(f"{url} leads to a URL that is not plain http or https", fix=_FIX)
         try:
-            responses.append(_get(target, bytes_max, allows_private))
+            responses.append(call_with_retries(partial(_get, target, bytes_max, allows_private)))
         except (OSError, ValueError, http.client.HTTPException) as fault:
             raise UnsentFiles(f"{target} could not be fetched: {str(fault)[:100]}", fix=_FIX) from None
         target = responses[-1].location
@@ -115,7 +117,7 @@ def _limiting_time(line: socket.socket) -> Iterator[None]:
             timer.cancel()
             timer.join()
             if has_expired.is_set():  # a response without a length would seem complete
-                raise TimeoutError(f"timed out after {REQUEST_SECONDS_MAX:g} s")
+                raise OSError(f"timed out after {REQUEST_SECONDS_MAX:g} s")  # a TimeoutError would be retried
 
 
 def _read_body(response: http.client.HTTPResponse, bytes_max: int) -> bytes:
@@ -132,7 +134,7 @@ def _read_response(url: str, response: http.client.HTTPResponse, bytes_max: int)
         location = urljoin(url, quote(location, safe="%/:=&?~#+!$,;'@()*[]", encoding="latin-1")).partition("#")[0]
     elif response.status != http.HTTPStatus.OK:
         # The script's own request might have succeeded, so it must not see this failure and carry on.
-        raise ValueError(f"the server responded with status {response.status}")
+        raise StatusError(response.status, response.getheader("Retry-After", ""))
     body = b"" if location else _read_body(response, bytes_max)
     if len(body) > bytes_max:
         fix = "download it, send it once with `quorate data add PATH`, then use --data NAME"
@@ -140,7 +142,7 @@ def _read_response(url: str, response: http.client.HTTPResponse, bytes_max: int)
             f"the download {url} is too large for the job", field="fetch", limit=file_size(INPUT_BYTES_MAX), fix=fix
         )
     if response.length and not location:
-        raise ValueError("the response ended early")
+        raise CutOff
     if response.getheader("Content-Encoding", "identity") != "identity" and not location:
         raise ValueError("the server has encoded the response, and libraries differ in whether they decode it")
     headers = [(name, value) for name, value in response.getheaders() if name.lower() not in _DROPPED_HEADERS]

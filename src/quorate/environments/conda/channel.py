@@ -32,7 +32,7 @@ from quorate.model.environment_lock import CondaPackage
 SLOW_S = 1.5
 REQUEST_S = 120
 SOLVE_S = 60
-RETRIES = 1
+RETRIES = 3
 _SUBDIRS = ("linux-64", "noarch")
 _MACHINE = {"__glibc": "2.34", "__linux": "5.14", "__unix": "0"}
 """What every provider offers to a job. Nothing of the client's own machine counts, and there is no CUDA."""

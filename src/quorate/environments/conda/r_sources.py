@@ -22,7 +22,7 @@ from quorate.environments.stored_json import store_json
 from quorate.errors import MissingPackage, QuorateError, UserError
 from quorate.execute.packages import source_archives
 from quorate.execute.packages.file_store import PackageFiles
-from quorate.execute.packages.pip import NO_ANSWER
+from quorate.execute.packages.pip import BUSY, NO_ANSWER
 from quorate.execute.packages.source_archives import MIRROR_VARIABLES, NOT_FOUND, SourcePlace
 from quorate.files.user_cache import cache_folder
 from quorate.model.source_lock import ORIGIN_TITLES, SOURCE_BYTES_MAX, SourceArchive, SourceOrigin
@@ -161,7 +161,7 @@ class SourceFinder:
             return not fault
         fix = f"check the network, or set {MIRROR_VARIABLES[origin]} to a mirror"
         failure = MissingPackage(f"{ORIGIN_TITLES[origin]} cannot be reached ({fault})", fix=fix)
-        if fault == NO_ANSWER:  # or each package would wait for it again
+        if fault.startswith((NO_ANSWER, BUSY)):  # or each package would wait for it again
             self._unreachable[origin] = failure
         raise failure
 

@@ -95,7 +95,13 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
     wanted = f"{name} ({bounds})" if bounds else name  # pip would build a file that is called like `name===1.zip`
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
-        done = run_pip("download", "--no-deps", *pure, "--dest", partial, wanted, timeout_s=PIP_S)
+        log = Path(partial, "pip.log")
+        done = run_pip("download", "--no-deps", *pure, "--dest", partial, f"--log={log}", wanted, timeout_s=PIP_S)
+        said = log.read_text(errors="replace") if log.exists() else ""
+        if "Could not fetch URL" in said and not (done.returncode and "Retrying (" in done.stderr):
+            from quorate.environments.wheels.skipped_indexes import check_skipped_by_pip  # slow to import
+
+            check_skipped_by_pip(name, said, has_wheel=not done.returncode)
         for wheel in () if done.returncode else Path(partial).glob("*.whl"):
             return wheel.replace(folder / wheel.name)
     no = NoWheel("absent", done.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")[:160])

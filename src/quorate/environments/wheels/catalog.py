@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urljoin, urlsplit
@@ -25,7 +26,7 @@ from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.environments.projects.project import normalised
 from quorate.environments.projects.uv_settings import is_public_index, is_same_index
 from quorate.environments.stored_json import store_json
-from quorate.environments.wheels.downloads import INDEX_FIX, Downloads, hash_of
+from quorate.environments.wheels.downloads import INDEX_FIX, Downloads, describe_forbidden, hash_of
 from quorate.environments.wheels.uv import FoundWheel, Uv
 from quorate.errors import WorldError
 from quorate.files.user_cache import cache_folder
@@ -81,6 +82,7 @@ class Catalog:
         self._sources: dict[tuple[str, ...], list[tuple[str, str]]] = {}
         self._asking_uv = threading.Lock()
         self._downloads: dict[str, Downloads] = {}
+        self._doubtful: set[str] = set()
         self.has_remembered = False
 
     def releases(self, name: str, bounds: str, index: str = "") -> list[Release]:
@@ -105,7 +107,7 @@ class Catalog:
                 by_version.setdefault(version, []).extend([file] if is_useful else [])
         versions = sorted(SpecifierSet(bounds).filter(by_version), reverse=True)
         found = [Release(str(version), tuple(map(_with_local_hash, by_version[version]))) for version in versions]
-        if found:
+        if found and name not in self._doubtful:  # with a password, the list may be another
             store_json(self._path_of(name, bounds, index), found)
         return found
 
@@ -127,12 +129,17 @@ class Catalog:
         own = [address for kind, address in self._list_sources([]) if "index" in kind]
         return is_public_index(index) or any(is_same_index(index, address) for address in own)
 
+    def list_indexes(self) -> list[str]:
+        """Return the project's indexes in the order in which uv asks them."""
+        sources = self._list_sources(self._options)
+        return [address for kind in ("--extra-index-url", "--index-url") for each, address in sources if each == kind]
+
     def find_private(self, wheels: Mapping[str, tuple[FoundWheel, str]], mirrors: Sequence[str]) -> list[str]:
         """Return the packages whose version a private index has. Each wheel comes with the only index that may serve
         it, if there is one. The user has declared the `mirrors` public. Raises WorldError."""
         if not wheels:
             return []
-        asked = [(name, found.wheel.version, without_login(index)) for name, (found, index) in wheels.items()]
+        asked = [(name, found.wheel.sha256, without_login(index)) for name, (found, index) in wheels.items()]
         path = self._path_of("private", repr((asked, mirrors)), "")
         with suppress(OSError, msgspec.MsgspecError):
             if self._remembers:
@@ -151,7 +158,7 @@ class Catalog:
 
     def downloads(self, index: str = "") -> Downloads:
         if index not in self._downloads:
-            self._downloads[index] = self._uv.downloads(self._options, [index])
+            self._downloads.setdefault(index, self._uv.downloads(self._options, [index]))
         return self._downloads[index]
 
     def _is_private_source(self, address: str, mirrors: Sequence[str]) -> bool:
@@ -175,8 +182,24 @@ class Catalog:
         try:
             files = self._list_page(address, False) if kind == "--find-links" else self._list_index(address, name)
         except WorldError:  # some indexes refuse every name that they lack
+            if kind != "--find-links" and self._has_come_from_another(address, name, found):
+                return False
             return not found.address or urlsplit(found.address).netloc == urlsplit(without_login(address)).netloc
         return any(_version_in(file.name, name) == Version(found.wheel.version) for file in files)
+
+    def _has_come_from_another(self, index: str, name: str, found: FoundWheel) -> bool:
+        """Return whether this index forbids the name, and another one lists the wheel or its source."""
+        if self.downloads().ask_status(index, name) != HTTPStatus.FORBIDDEN:
+            return False
+        wheel = found.wheel
+        files = []
+        with suppress(WorldError):
+            files = [
+                file for file in self._list_files(name, "") if _version_in(file.name, name) == Version(wheel.version)
+            ]
+        if namesakes := [file for file in files if file.name == wheel.file_name]:
+            return any(file.sha256 in ("", wheel.sha256.hex()) for file in namesakes)
+        return any(file.is_source for file in files) and self.downloads().forbids_unknown_names(index)
 
     def _recall(self, name: str, bounds: str, index: str) -> list[Release]:
         with suppress(OSError, msgspec.MsgspecError):
@@ -215,9 +238,22 @@ class Catalog:
         for kind in ("--extra-index-url", "--index-url"):
             for address in (address for each, address in sources if each == kind):
                 if not files or BEST_MATCH in self._options:
-                    files = files + self._list_index(address, name)
+                    files = files + self._list_unless_forbidden(address, name)
         links = [address for kind, address in sources if kind == "--find-links"]
         return files + [file for address in links for file in self._list_page(address, False)]
+
+    def _list_unless_forbidden(self, index: str, name: str) -> list[IndexFile]:
+        """List a package on one of the indexes, and skip the status 403. `skipped_indexes` judges a doubtful case."""
+        try:
+            return self._list_index(index, name)
+        except WorldError:
+            if len(self.list_indexes()) < 2 or self.downloads().ask_status(index, name) != HTTPStatus.FORBIDDEN:
+                raise
+        if not self.downloads().forbids_unknown_names(index):
+            if self.downloads().has_password(index):
+                raise describe_forbidden(index, name)
+            self._doubtful.add(name)
+        return []
 
     def _list_index(self, index: str, name: str) -> list[IndexFile]:
         is_shared = not index.startswith("file:") and self.is_shared(index)

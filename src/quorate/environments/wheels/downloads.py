@@ -8,15 +8,19 @@ import hashlib
 import os
 import re
 import tomllib
+import zlib
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from functools import cached_property
+from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote, urlsplit
 
 from quorate.environments.projects.logins import hide_logins, without_login
-from quorate.errors import InvalidField, WorldError
+from quorate.environments.projects.uv_settings import is_same_index
+from quorate.environments.projects.uv_without_builds import read_project_settings
+from quorate.errors import DISK_FULL_CODES, InvalidField, UserError, WorldError
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
@@ -24,14 +28,44 @@ from quorate.model.units import MIB
 from quorate.model.wheel_lock import WHEELS_BYTES_MAX
 
 if TYPE_CHECKING:
-    from http.client import HTTPResponse
+    from quorate.execute.packages.transfers import Opener
 
 SILENCE_S = 30
-TRIES = 2
+IGNORE_VARIABLE = "QUORATE_IGNORE_403"
 PAGE_BYTES_MAX = 128 * MIB
 INDEX_FIX = "try again, or check the index that pip or uv is set up for"
 PASSWORD_FIX = "set UV_INDEX_NAME_USERNAME and UV_INDEX_NAME_PASSWORD for the index NAME, or add its host to ~/.netrc"
 _PAGE_TYPES = "application/vnd.pypi.simple.v1+json, text/html;q=0.1"
+
+
+def host_of(address: str) -> str:
+    return urlsplit(without_login(address)).netloc
+
+
+def describe_status(address: str, status: int, detail: str = "") -> WorldError:
+    """Return the error for an index that has responded with this status."""
+    what = f"the index at {host_of(address)} responds with {detail or f'status {status}'}"
+    fix = "try again later" if status == HTTPStatus.TOO_MANY_REQUESTS else INDEX_FIX
+    if status == HTTPStatus.UNAUTHORIZED:
+        what = f"the index at {host_of(address)} needs a password, or rejects yours"
+        fix = PASSWORD_FIX
+    elif status == HTTPStatus.FORBIDDEN:
+        what += ": it lacks the package or its file, needs a password, or rejects yours"
+        fix = f"check the package's name and version; if the index is private, {PASSWORD_FIX}"
+    elif status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+        what = "the proxy needs a password, or rejects yours"
+        fix = "put the user name and password into the proxy's URL"
+    return WorldError(what, field="dependencies", fix=fix)
+
+
+def describe_forbidden(index: str, names: str) -> WorldError:
+    """Return the error for one of several indexes, whose status 403 may or may not hide a private package."""
+    what = f"the index at {host_of(index)} responds with status 403 for {names}, which may hide a private package"
+    fix = (
+        "if that index needs a password, put the right one in its URL or in ~/.netrc; "
+        f"if it responds so to names that it lacks, set {IGNORE_VARIABLE}={host_of(index)}"
+    )
+    return WorldError(what, field="dependencies", fix=fix)
 
 
 def with_login(address: str, name: str) -> str:
@@ -64,16 +98,46 @@ class Downloads:
         self._pip_options = read_pip_options()
         self._indexes = indexes
         self._folder = folder
+        self._statuses: dict[str, int] = {}
 
     def fetch_page(self, address: str) -> tuple[str, bytes]:
         """Fetch a page, and return its final address and its content, which is empty if there is no such page."""
-        import gzip
+        from quorate.execute.packages.transfers import read_page  # slow to import
 
-        with self._open(address, {"Accept": _PAGE_TYPES, "Accept-Encoding": "gzip"}) as response:
-            if response is None:
-                return address, b""
-            is_compressed = response.headers.get("Content-Encoding") == "gzip"
-            return response.url, (gzip.GzipFile(fileobj=response) if is_compressed else response).read(PAGE_BYTES_MAX)
+        content = b""
+        with self._requesting(address) as send:
+            address, content = read_page(send, _PAGE_TYPES, PAGE_BYTES_MAX)
+        return address, content
+
+    def wait_for(self, address: str) -> None:
+        """Request the address until its server is no longer busy, without reading the content."""
+        from quorate.execute.packages.retries import call_with_retries  # slow to import
+
+        with self._requesting(address) as send:
+            call_with_retries(lambda: send({"Accept": f"{_PAGE_TYPES}, */*;q=0.01"})).close()
+
+    def ask_status(self, index: str, name: str) -> int:
+        """Return the status of a package's page, or of the front page if `name` is empty. A known one is reused.
+
+        The result is 0 if there is no connection, as behind a proxy that only uv can use.
+        """
+        address = f"{index.rstrip('/')}/{name}".rstrip("/") + "/"
+        if address not in self._statuses:
+            with suppress(WorldError):
+                self.wait_for(address)
+        return self._statuses[address]
+
+    def forbids_unknown_names(self, index: str, *, has_served: bool = False) -> bool:
+        """Return whether the status 403 of this index only means that it lacks a package.
+
+        That holds if the user says so, or if the index `has_served` a package or its front page without a password.
+        """
+        if host_of(index) in os.environ.get(IGNORE_VARIABLE, "").replace(",", " ").split():
+            return True
+        tables = (table for table in self._index_tables if is_same_index(table["url"], index))
+        if any(HTTPStatus.FORBIDDEN in table.get("ignore-error-codes", ()) for table in tables):
+            return True
+        return not self.has_password(index) and (has_served or self.ask_status(index, "") == HTTPStatus.OK)
 
     def fetch_file(self, address: str, name: str, sha256: str) -> Path:
         """Download a file unless it is local or cached, and return its path.
@@ -105,67 +169,73 @@ class Downloads:
         return True
 
     def _download(self, address: str, path: Path) -> None:
-        with self._open(address, {}) as response:
-            if response is None:
-                raise WorldError(
-                    f"the package file {path.name} is no longer available at its URL",
-                    field="dependencies",
-                    fix=INDEX_FIX,
-                )
+        from quorate.execute.packages.transfers import write_file  # slow to import
+
+        with self._requesting(address) as send:
             path.parent.mkdir(parents=True, exist_ok=True)
             with open_replacement(path, sync=None) as file:
-                while (piece := response.read(MIB)) and file.tell() <= WHEELS_BYTES_MAX:
-                    file.write(piece)
-                if piece or response.length:
-                    raise OSError(f"{path.name} is too large, or was cut off")
+                write_file(send, file, WHEELS_BYTES_MAX)
+        if self._statuses[address] != HTTPStatus.OK:
+            what = f"the package file {path.name} is no longer available at its URL"
+            raise WorldError(what, field="dependencies", fix=INDEX_FIX)
 
     @contextmanager
-    def _open(self, address: str, headers: dict[str, str]) -> Iterator[HTTPResponse | None]:
-        from http.client import HTTPException
-
-        try:
-            response = self._request(address, headers)
-            with response or nullcontext():
-                yield response
-        except (OSError, HTTPException, ValueError, EOFError) as fault:
-            if getattr(fault, "code", 0) in (401, 403):
-                what = f"the index at {urlsplit(address).hostname} needs a password, or rejects yours"
-                raise WorldError(what, field="dependencies", fix=PASSWORD_FIX) from None
-            what = f"the package index does not respond, or rejects this machine: {hide_logins(str(fault))[:120]}"
-            raise WorldError(what, field="dependencies", fix=INDEX_FIX) from None
-
-    def _request(self, address: str, headers: dict[str, str], tries: int = TRIES) -> HTTPResponse | None:
-        from urllib.error import HTTPError
+    def _requesting(self, address: str) -> Iterator[Opener]:
+        """Yield a function that requests the address, and record the status. "Not found" ends the block quietly."""
+        from http.client import HTTPException, HTTPResponse
 
         from quorate.execute.packages.connections import connection_settings, open_address  # slow to import
+        from quorate.execute.packages.retries import StatusError
 
-        parts = urlsplit(address)
-        if parts.scheme not in ("http", "https"):
-            raise ValueError(f"{parts.scheme}: is not a supported URL scheme for an index")
-        if _has_unescaped_password(address):
-            raise ValueError("its password has a `/`, `?` or `#`; write these as %2F, %3F and %23")
-        settings = connection_settings(self._pip_options, self._variables)
-        try:
+        def send(headers: Mapping[str, str]) -> HTTPResponse:
+            if (scheme := urlsplit(address).scheme) not in ("http", "https"):
+                raise ValueError(f"{scheme}: is not a supported URL scheme for an index")
+            if _has_unescaped_password(address):
+                raise ValueError("its password has a `/`, `?` or `#`; write these as %2F, %3F and %23")
+            settings = connection_settings(self._pip_options, self._variables)
             return open_address(address, settings, headers, self._known_indexes, SILENCE_S)
-        except OSError as fault:
-            if isinstance(fault, HTTPError):
-                fault.close()
-                if fault.code in (404, 410):
-                    return None
-            if tries <= 1 or getattr(fault, "code", 500) < 500:
-                raise
-            return self._request(address, headers, tries - 1)
+
+        try:
+            yield send
+            self._statuses[address] = HTTPStatus.OK
+        except StatusError as fault:
+            self._statuses[address] = fault.status
+            if fault.status not in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE):
+                raise describe_status(address, fault.status, fault.detail) from None
+        except (OSError, HTTPException, ValueError, EOFError, zlib.error) as fault:
+            self._statuses[address] = 0
+            raise _describe_failure(fault) from None
 
     @cached_property
     def _known_indexes(self) -> list[str]:
         texts = [*self._indexes, *(text for name, text in self._variables.items() if re.match("UV_.*INDEX", name))]
         named = re.findall(r"(?:([\w.-]+)=)?(https?://\S+)", " ".join(texts))
-        user = Path(os.path.expanduser(os.environ.get("XDG_CONFIG_HOME") or "~/.config"), "uv")
-        for folder in filter(None, (self._folder, user)):
-            with suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
-                indexes = tomllib.loads((folder / "uv.toml").read_text("utf-8")).get("index", ())
-                named += [(index.get("name", ""), index["url"]) for index in indexes]
+        named += [(table.get("name", ""), table["url"]) for table in self._index_tables]
         return [with_login(address, name) for name, address in named]
+
+    @cached_property
+    def _index_tables(self) -> list[dict[str, Any]]:
+        """The indexes in the project's and the user's settings of uv, which itself reports a damaged file."""
+        user = Path(os.path.expanduser(os.environ.get("XDG_CONFIG_HOME") or "~/.config"), "uv", "uv.toml")
+        tables: list[Any] = []
+        with suppress(UserError, TypeError):
+            tables += read_project_settings(self._folder).get("index", ())
+        with suppress(OSError, ValueError, TypeError):
+            tables += tomllib.loads(user.read_text("utf-8")).get("index", ())
+        return [table for table in tables if isinstance(table, dict) and isinstance(table.get("url"), str)]
+
+
+def _describe_failure(fault: Exception) -> WorldError:
+    from quorate.execute.packages import index, pip  # slow to import
+
+    cause = index.name_cause(fault)
+    fix = "set SSL_CERT_FILE to a file with the issuer's certificate" if cause == pip.NOT_TRUSTED else INDEX_FIX
+    if getattr(fault, "errno", 0) in DISK_FULL_CODES or getattr(fault, "filename", None):
+        cause = "the download cannot be stored"
+        fix = f"check the free space and the permissions of {cache_folder()}"
+    elif cause == pip.NO_ANSWER:
+        cause = "the package index does not respond, or rejects this machine"
+    return WorldError(f"{cause}: {hide_logins(str(fault))[:120]}", field="dependencies", fix=fix)
 
 
 def hash_of(path: Path) -> str:

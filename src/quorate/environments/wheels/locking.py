@@ -27,6 +27,7 @@ from quorate.environments.wheels.declared_packages import Hashes
 from quorate.environments.wheels.imported_packages import WantedPackages, is_wheel
 from quorate.environments.wheels.pinned_files import PinnedFiles, hash_mismatch, is_compiled
 from quorate.environments.wheels.refusals import Refusal
+from quorate.environments.wheels.skipped_indexes import check_skipped_by_uv
 from quorate.environments.wheels.source_archives import (
     SourceBuild,
     has_unconfirmed_needs,
@@ -125,10 +126,12 @@ class Locking:
         while self._try_improving_question(answer):
             answer = self._sources.uv.answer(self._question())
         if answer.refusal:
+            self._check_indexes(answer)
             refusal = Refusal(answer.refusal)
             faults = (self._build_faults[name] for name in refusal.without_wheel if name in self._build_faults)
             raise next(faults, refusal.error(self._declared))
         self._add_builds(answer)
+        self._check_indexes(answer)
         found = {name: files for name, files in sorted(answer.packages.items()) if name not in self.conda.distributions}
         wheels = {name: self._choose_file(name, files) for name, files in found.items()}
         self.made = {name for name, one in wheels.items() if one.path in self._made_paths}
@@ -137,6 +140,17 @@ class Locking:
         self._report(wheels)
         self._sources.uv.keep()
         return wheels
+
+    def _check_indexes(self, answer: UvAnswer) -> None:
+        uv = self._sources.uv
+        if not uv.new:  # a stored answer has passed this check, and needs no network
+            return
+        names = {*answer.packages, *self._wanted.extras, *Refusal(answer.refusal).absent}
+        names.update(*(each.packages for each in uv.new.values()))  # also the tools of builds
+        names -= self._excluded | (self.conda.distributions.keys() - self._conda_pins.keys())
+        if doubts := check_skipped_by_uv(sorted(names), not answer.refusal, self._declared, uv, self._sources.catalog):
+            self.warnings += doubts
+            uv.new.clear()  # the next run may have a password
 
     def _lock_environment_file(self) -> None:
         """Take pip's pins from conda-forge if they fit. Otherwise conda solves alone, and pip replaces its packages."""

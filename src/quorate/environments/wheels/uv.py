@@ -32,7 +32,7 @@ from quorate.environments.projects.uv_without_builds import (
     write_settings,
 )
 from quorate.environments.stored_json import store_json
-from quorate.environments.wheels.downloads import INDEX_FIX, PASSWORD_FIX, Downloads, hash_of
+from quorate.environments.wheels.downloads import INDEX_FIX, Downloads, describe_status, hash_of, with_login
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
 from quorate.execute.native.wheel_tags import supported_tags
@@ -156,6 +156,18 @@ class Uv:
         for path, answer in self.new.items():
             store_json(path, answer)
 
+    def compares_indexes(self, options: list[str]) -> bool:
+        """Return whether uv asks further indexes for a package that the first one has."""
+        settings = read_project_settings(self._folder)
+        stated = (settings | settings.get("pip", {})).get("index-strategy")
+        return "unsafe" in (os.environ | uv_settings(options)[0]).get("UV_INDEX_STRATEGY", str(stated))
+
+    def require_access(self, index: str, names: list[str], options: list[str]) -> None:
+        """Raise WorldError if uv cannot ask this index for these packages."""
+        options = [*options, "--index-strategy=first-index"]
+        question = UvQuestion(names, [], [], {}, options, own_indexes=dict.fromkeys(names, index), follows_needs=False)
+        Uv(self._folder, remembers=False).answer(question)
+
     def downloads(self, options: list[str], indexes: Iterable[str] = ()) -> Downloads:
         variables = {**os.environ, **uv_settings([*self._pip_options, *options])[0]}
         return Downloads(variables, [*indexes, *self._pip_options], self._folder)
@@ -211,10 +223,24 @@ class Uv:
         pins = ", ".join(f'{{name = "{name}", version = "{version}"}}' for name, version in question.preferred.items())
         (scratch / "pylock.toml").write_text(f'lock-version = "1.0"\ncreated-by = "quorate"\npackages = [{pins}]')
         settings = _add_repairs(read_project_settings(self._folder), question.repaired)
-        command = [*_command_for(question, scratch), write_settings(settings, scratch)]
-        done = run_uv(command, os.environ | variables, _choose_cache(scratch), self._folder or scratch)
-        if done.returncode:
-            return UvAnswer(refusal=_refusal(done.stderr.decode(errors="replace")))
+        variables = os.environ | variables
+
+        def resolve() -> str:
+            command = [*_command_for(question, scratch), write_settings(settings, scratch)]
+            done = run_uv(command, variables, _choose_cache(scratch), self._folder or scratch)
+            return (done.stderr.decode(errors="replace") or "uv has failed") if done.returncode else ""
+
+        said = resolve()
+        if busy := re.search(r"\((?:429|503) [\w\s]+\)\s+for\s+url\s+\((http\S+)\)", said):
+            # uv ignores Retry-After, so it runs once more when the server is ready.
+            self.downloads(question.options, question.own_indexes.values()).wait_for(busy[1])
+            said = resolve()
+        if "403 Forbidden" in said and _skip_forbidden(variables, settings):
+            second = resolve()
+            if question.own_indexes.keys().isdisjoint(re.findall(r"(\S+)\s+was\s+not\s+found", second)):
+                said = second  # for a package with only one index, the status 403 remains the cause
+        if said:
+            return UvAnswer(refusal=_refusal(said))
         packages = tomllib.loads((scratch / "pylock.toml").read_text("utf-8")).get("packages", ())
         return UvAnswer({package["name"]: self._wheels_of(package, question, scratch) for package in packages})
 
@@ -272,6 +298,18 @@ def _add_repairs(settings: dict[str, Any], repaired: list[Described]) -> dict[st
     return settings | {"dependency-metadata": [*(stated if isinstance(stated, list) else ()), *repairs]}
 
 
+def _skip_forbidden(variables: dict[str, str], settings: dict[str, Any]) -> bool:
+    """Make uv continue after the status 403 of an extra index, and return whether there is such an index.
+
+    uv accepts that only in a file of settings, so the indexes move there. `skipped_indexes` checks the result.
+    """
+    words = f"{variables.pop('UV_INDEX', '')} {variables.pop('UV_EXTRA_INDEX_URL', '')}"
+    named = re.findall(r"(?:([\w.-]+)=)?(\S+)", words)
+    tables = [*({"url": with_login(address, name)} for name, address in named), *settings.get("index", ())]
+    settings["index"] = [table if table.get("default") else {"ignore-error-codes": [403]} | table for table in tables]
+    return bool(settings["index"] != tables)
+
+
 def _command_for(question: UvQuestion, scratch: Path) -> list[str]:
     command = [find_uv_bin(), *_COMPILE, str(scratch / "requirements"), f"--output-file={scratch}/pylock.toml"]
     command.append(f"--python-version={question.python or root_python()}")
@@ -296,7 +334,7 @@ def _command_for(question: UvQuestion, scratch: Path) -> list[str]:
 
 def _write_stand_ins(packages: list[Described], folder: Path) -> list[str]:
     """Write wheels that have only metadata, and return a requirement for each."""
-    folder.mkdir()
+    folder.mkdir(exist_ok=True)
     lines = []
     for one in packages:
         stem = f"{one.name.replace('-', '_')}-{one.version}"
@@ -333,10 +371,9 @@ def _refusal(said: str) -> str:
     if BUILDS_FOLDER in said:
         what = "your settings of uv ask it to build a package, which would run that package's code on this machine"
         raise MissingPackage(what, field="dependencies", fix="remove `no-binary` from your own uv.toml")
-    if re.search(r"40[13] [UF]", said):
-        host = re.search(r"https?://([^/:\s]+)", said)
-        what = f"the index{f' at {host[1]}' if host else ''} needs a password, or rejects yours"
-        raise WorldError(what, field="dependencies", fix=PASSWORD_FIX)
+    if status := re.search(r"\b(40[13])(?= [UF])|(?<=error \()[45]\d\d(?= )", said):
+        address = re.search(r"https?://[^\s)`]+", said)
+        raise describe_status(address[0] if address else "", int(status[0]))
     if re.search(r"Failed to fetch|Request failed|error sending request|network was disabled", said):
         what = f"the package index does not respond, or rejects this machine: {causes[-1][:120]}"
         raise WorldError(what, field="dependencies", fix=INDEX_FIX)

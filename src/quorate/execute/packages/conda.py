@@ -1,20 +1,28 @@
-"""Downloads packages of conda-forge with rattler, which knows the channel's address."""
+"""Downloads packages of conda-forge, and other files of mirrors.
+
+rattler tries first, because it knows the channel's address and conda's logins, and shares its connections. It neither
+resumes nor reads Retry-After, so `transfers` takes over after a failure that may pass.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import functools
 import os
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
-from quorate.errors import DISK_FULL_CODES
+from quorate.errors import DISK_FULL_CODES, WorldError
 from quorate.model.environment_lock import CondaPackage
 
 if TYPE_CHECKING:
     from rattler import Client
 
 MIRROR_VARIABLE = "QUORATE_CONDA_MIRROR"
+_CUT_OFF = "the download was cut off"
+_BROKEN_BODY = "error decoding response body"
+_MAY_PASS = re.compile(rf"^Request failed|error sending request|{_BROKEN_BODY}|\((408|429|5\d\d) ")
 
 
 class _BoundedWriter(NamedTuple):
@@ -62,10 +70,34 @@ async def download_address(address: str, target: Path, bytes_max: int) -> str:
                 before = file.tell()
                 await asyncio.wait([coming], timeout=SILENCE_S)
                 if file.tell() == before and not coming.done():
-                    return NO_ANSWER
+                    break
+            fault = str(coming.exception() or "") if coming.done() else _BROKEN_BODY if file.tell() else NO_ANSWER
         finally:
             coming.cancel()
-    fault = str(coming.exception() or "")
-    if "error decoding response body" in fault:
-        return "the download was cut off"
-    return NO_ANSWER if fault.startswith("Request failed") else fault.partition(" for url")[0][:160]
+    cause = NO_ANSWER if fault.startswith("Request failed") else fault.partition(" for url")[0][:160]
+    cause = _CUT_OFF if _BROKEN_BODY in fault else cause
+    if _MAY_PASS.search(fault) and address.startswith(("http:", "https:")):
+        return await _download_again(address, target, bytes_max, cause)
+    return cause
+
+
+async def _download_again(address: str, target: Path, bytes_max: int, first_cause: str) -> str:
+    from http.client import HTTPException
+
+    from quorate.execute.packages import connections, index, pip, pip_settings, transfers
+
+    def receive() -> str:
+        try:
+            settings = connections.connection_settings(pip_settings.read_pip_options(), os.environ)
+            send = functools.partial(connections.open_address, address, settings, sources=(), silence_s=pip.SILENCE_S)
+            transfers.write_file(send, file, bytes_max)
+        except (OSError, HTTPException, ValueError, WorldError) as fault:
+            cause = index.name_cause(fault)
+            if cause == pip.NOT_FOUND or getattr(fault, "errno", 0) in DISK_FULL_CODES:
+                return str(fault)
+            # A refusal may only mean that rattler has a login which is unknown here.
+            return {pip.ALTERED: _CUT_OFF, pip.REFUSED: first_cause}.get(cause, cause)
+        return ""
+
+    with target.open("wb") as file:
+        return await transfers.run_detached(receive)

@@ -9,15 +9,21 @@ import base64
 import contextlib
 import functools
 import http.client
+import ipaddress
 import netrc
 import os
 import ssl
+import string
 import threading
 import urllib.request
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote, unquote, urljoin, urlsplit
 
+from quorate.execute.packages.retries import StatusError
+
+REDIRECTS_MAX = 10
+_REDIRECTS = (301, 302, 303, 307, 308)
 _CONTEXT_LOCK = threading.Lock()
 
 
@@ -52,42 +58,91 @@ def connection_settings(pip_options: Mapping[str, str], variables: Mapping[str, 
 
 
 def open_address(
-    address: str, settings: ConnectionSettings, headers: Mapping[str, str], sources: Iterable[str], silence_s: float
+    address: str, settings: ConnectionSettings, headers: Mapping[str, str], sources: Sequence[str], silence_s: float
 ) -> http.client.HTTPResponse:
-    """One of the addresses in `sources` may have the password for the host. Raises what `urllib` raises."""
+    """Send one request, and follow its redirects. Raises StatusError, and what `urllib` raises.
+
+    One of the addresses in `sources` may have the password for a host. The password, the proxy and the check of the
+    certificate are chosen again for each redirect, so that none of them carries over to another server.
+    """
+    target = address
+    login = first_login = find_login(address, sources)
+    for redirects in range(REDIRECTS_MAX + 1):
+        response = _send(target, settings, headers, login, silence_s)
+        status = response.status or 200  # a local file has no status
+        if redirects and login and status in (400, 401, 403):  # a signed address may allow no password beside it
+            response.close()
+            response = _send(target, settings, headers, "", silence_s)
+            status = response.status if response.status < 300 else status
+        if status < 300:
+            return response
+        response.close()
+        if status not in _REDIRECTS or "Location" not in response.headers:
+            asks_for_password = status == 403 and "WWW-Authenticate" in response.headers
+            raise StatusError(401 if asks_for_password else status, response.headers.get("Retry-After", ""))
+        target = urljoin(response.url, quote(response.headers["Location"], string.punctuation, "latin-1"))
+        scheme = urlsplit(target).scheme
+        if scheme not in ("http", "https"):
+            raise ValueError("the server redirects to a URL that is not http or https")
+        is_downgrade = (urlsplit(address).scheme, scheme) == ("https", "http")
+        login = "" if is_downgrade else find_login(target, [address, *sources], uses_default=False)
+        login = login or (first_login if _origin_of(target) == _origin_of(address) else "")
+    raise ValueError(f"the server redirects more than {REDIRECTS_MAX} times")
+
+
+def _send(
+    address: str, settings: ConnectionSettings, headers: Mapping[str, str], login: str, silence_s: float
+) -> http.client.HTTPResponse:
     parts = urlsplit(address)
     host = parts.netloc.rpartition("@")[2]
     request = urllib.request.Request(parts._replace(netloc=host).geturl(), headers={"User-Agent": "quorate", **headers})
-    if login := find_login(address, sources):
-        # A redirect must not carry the password to another host.
-        request.add_unredirected_header("Authorization", f"Basic {base64.b64encode(login.encode()).decode()}")
-    proxies = _find_proxies(settings)
+    if login:
+        request.add_header("Authorization", f"Basic {base64.b64encode(login.encode()).decode()}")
+    proxies = _find_proxies(settings, parts.hostname or "")
     if proxies.get(parts.scheme, "").startswith(("socks", "https:")) and not urllib.request.proxy_bypass(host):
         raise UnsupportedProxy("the proxy is not supported")
     is_trusted = not {host, parts.hostname}.isdisjoint(settings.trusted_hosts)
     with _CONTEXT_LOCK:
         context = _make_context(settings.certificates, settings.client_certificate, is_trusted)
-    handlers = (urllib.request.ProxyHandler(proxies), urllib.request.HTTPSHandler(context=context))
-    answer: http.client.HTTPResponse = urllib.request.build_opener(*handlers).open(request, timeout=silence_s)
-    return answer
+    opener = urllib.request.OpenerDirector()
+    opener.add_handler(urllib.request.ProxyHandler(proxies))
+    opener.add_handler(urllib.request.HTTPSHandler(context=context))
+    for handler in (urllib.request.HTTPHandler, urllib.request.FileHandler, urllib.request.UnknownHandler):
+        opener.add_handler(handler())
+    response: http.client.HTTPResponse = opener.open(request, timeout=silence_s)
+    return response
 
 
-def _find_proxies(settings: ConnectionSettings) -> dict[str, str]:
+def _origin_of(address: str) -> tuple[str, str | None, int]:
+    parts = urlsplit(address)
+    return parts.scheme, parts.hostname, parts.port or (443 if parts.scheme == "https" else 80)
+
+
+def _find_proxies(settings: ConnectionSettings, host: str) -> dict[str, str]:
     usual = urllib.request.getproxies()
+    for exception in usual.get("no", "").split(","):  # urllib knows names in NO_PROXY, but no ranges of addresses
+        with contextlib.suppress(ValueError):
+            if ipaddress.ip_address(host) in ipaddress.ip_network(exception.strip(), strict=False):
+                return {}
     chosen = {scheme: settings.proxy or usual.get(scheme) or usual.get("all") for scheme in ("http", "https")}
     return {scheme: proxy for scheme, proxy in chosen.items() if proxy}
 
 
-def find_login(address: str, sources: Iterable[str]) -> str:
-    """Return USER:PASSWORD from the address, from a source on the same host, or from .netrc."""
+def find_login(address: str, sources: Iterable[str], *, uses_default: bool = True) -> str:
+    """Return USER:PASSWORD from the address, from the nearest source on the same server, or from .netrc.
+
+    `uses_default` allows the entry of .netrc that applies to all hosts.
+    """
     wanted = urlsplit(address)
-    origin = (wanted.scheme, wanted.hostname, wanted.port)
-    for parts in map(urlsplit, (address, *sources)):
-        if parts.username and (parts.scheme, parts.hostname, parts.port) == origin:
+    nearest = sorted(sources, key=lambda source: not wanted.path.startswith(urlsplit(source).path.rstrip("/") + "/"))
+    for source in (address, *nearest):
+        parts = urlsplit(source)
+        if parts.username and _origin_of(source) == _origin_of(address):
             return f"{unquote(parts.username)}:{unquote(parts.password or '')}"
     with contextlib.suppress(OSError, netrc.NetrcParseError):
         known = netrc.netrc(os.path.expanduser(os.environ.get("NETRC", "~/.netrc")))
-        if wanted.hostname and (entry := known.authenticators(wanted.hostname)):
+        find_entry = known.authenticators if uses_default else known.hosts.get
+        if wanted.hostname and (entry := find_entry(wanted.hostname)):
             return f"{entry[0] or entry[1]}:{entry[2]}"
     return ""
 

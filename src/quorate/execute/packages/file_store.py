@@ -126,7 +126,7 @@ class PackageFiles:
                 fault = await source_archives.download(package.origin, paths, target, package.size_bytes, self.fetch)
             else:
                 fault = await index.download(package, draft)
-            if fault == pip.NO_ANSWER:
+            if fault.startswith((pip.NO_ANSWER, pip.BUSY)):
                 self._down_until = time.monotonic() + DOWN_S
             if fault or await self._keep(package, draft / package.file_name, held, is_public=True):
                 return fault

@@ -27,6 +27,7 @@ SILENCE_S = 15
 START_S, BYTES_PER_S_MIN = 120, 50 * KIB
 MEMORY_BYTES = 1024 * MIB
 NO_ANSWER = "the index does not respond"
+BUSY = "the index is overloaded or out of order"
 NOT_FOUND = "No matching distribution is in the index"
 NOT_TRUSTED = "the certificate of the index is not trusted"
 REFUSED = "the index refuses this machine"
@@ -40,6 +41,7 @@ CAUSES = {
     "No space left|quota exceeded": "the disk is full",
     "CERTIFICATE_VERIFY_FAILED": NOT_TRUSTED,
     "40[13] Client Error": REFUSED,
+    "429 Client Error|too many (429|5..) error": BUSY,
     "Retrying|timed out|Max retries|Server Error|Connection broken": NO_ANSWER,
     "No matching distribution": NOT_FOUND,
     "MemoryError": "its metadata is too large",

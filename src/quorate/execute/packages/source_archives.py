@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import json
 import os
+import re
 import tarfile
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -75,7 +76,7 @@ async def download(
     mirror = mirror or (await find_default_mirrors(fetch))[origin]
     for path in paths:
         fault = await conda.download_address(f"{mirror.rstrip('/')}/{path}", target, bytes_max)
-        if "404" not in fault:
+        if not re.search(r"(status |\()404", fault):
             return fault
     return NOT_FOUND
 

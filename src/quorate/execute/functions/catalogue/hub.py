@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import logging
 import shutil
+import threading
 from collections.abc import Callable
 from http import HTTPStatus
 from pathlib import Path
@@ -17,6 +18,8 @@ from quorate.execute.packages.cache import SPARE_BYTES
 from quorate.model.units import MIB
 
 RESTARTS_MAX = 3
+WAIT_S_MAX = 330
+"""The hub counts requests in periods of five minutes, and may ask to wait for the next one."""
 FROM_DIRECTORY = "pass --from DIRECTORY to quorate function add"
 OTHER_WAYS = f"set HF_ENDPOINT to a mirror, or {FROM_DIRECTORY}"
 DISK_FIX = "free some disk space, or set HF_HUB_CACHE to another directory"
@@ -33,8 +36,18 @@ class RemoteFile(NamedTuple):
 def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
     """Ask the hub about a file, without a download. None if it has none. Raises MissingExtra or WorldError."""
     hub = _library()
+    from httpx2 import NetworkError, RemoteProtocolError, TimeoutException
+
+    def request() -> Any:
+        try:
+            return hub.get_hf_file_metadata(hub.hf_hub_url(repository, path, revision=revision))
+        except (NetworkError, RemoteProtocolError) as fault:
+            raise ConnectionError from fault
+        except TimeoutException as fault:
+            raise TimeoutError from fault
+
     try:
-        found = hub.get_hf_file_metadata(hub.hf_hub_url(repository, path, revision=revision))
+        found = _call_hub(request)
         return RemoteFile(found.commit_hash or "", found.etag or "", int(found.size))
     except Exception as fault:  # those of the library and of its two transports have no common class
         status = getattr(getattr(fault, "response", None), "status_code", None)
@@ -42,6 +55,8 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
             return None
         if hub.constants.HF_HUB_OFFLINE:
             why, fix = "HF_HUB_OFFLINE is set", "unset it"
+        elif isinstance(fault, WorldError):
+            why, fix = fault.message, fault.fix
         elif status:
             why, fix = f"the hub responds with status {status}", "check the name; for a gated model, set HF_TOKEN"
         else:
@@ -99,7 +114,7 @@ def download_from(
 
     repository, revision, path = origin
     try:
-        return Path(hub.hf_hub_download(repository, path, revision=revision, tqdm_class=Counter))
+        return Path(_call_hub(lambda: hub.hf_hub_download(repository, path, revision=revision, tqdm_class=Counter)))
     except Exception as fault:  # those of the library and of its two transports have no common class
         raise _explained(fault, field, f"{path} of {repository}") from None
 
@@ -108,6 +123,31 @@ def discard(cached: Path) -> None:
     """The next download fetches it again. The cache has a link, and the content behind it."""
     for path in (cached.resolve(), cached):
         path.unlink(missing_ok=True)
+
+
+def _call_hub(request: Callable[[], Any]) -> Any:
+    """Call the library with Quorate's retries. Its own omit some requests, and wait as long as any server asks."""
+    from quorate.execute.packages.retries import StatusError, call_with_retries  # slow to import
+
+    hub = _library()
+    caller = threading.get_ident()
+
+    def raise_if_busy(response: Any) -> None:
+        limit = hub.utils.parse_ratelimit_headers(response.headers)
+        reset = str(limit.reset_in_seconds + 1) if limit and not limit.remaining else ""
+        fault = StatusError(response.status_code, response.headers.get("Retry-After", reset))
+        if fault.is_temporary and threading.get_ident() == caller:  # the whole process shares the session
+            raise fault
+
+    hooks = hub.get_session().event_hooks["response"]
+    hooks.append(raise_if_busy)
+    try:
+        return request() if hub.constants.HF_HUB_OFFLINE else call_with_retries(request, wait_s_max=WAIT_S_MAX)
+    except StatusError as fault:
+        fix = "try again later, or set HF_ENDPOINT to a mirror"
+        raise WorldError(f"the hub responds with {fault.detail}", fix=fix) from None
+    finally:
+        hooks.remove(raise_if_busy)
 
 
 def _require_bounds(file: PublishedFile, size_bytes: int, restarts: int) -> None:

@@ -1,0 +1,90 @@
+"""Decides which failed requests are repeated, and after what pause. All downloads share this policy."""
+
+from __future__ import annotations
+
+import contextlib
+import email.utils
+import http.client
+import random
+import socket
+import ssl
+import time
+from collections.abc import Callable
+from typing import TypeVar
+from urllib.error import URLError
+
+FIRST_PAUSE_S = 0.5
+WAIT_S_MAX = 60
+"""The limit on the sum of the pauses between tries that make no progress."""
+TRIES = 5
+INTERRUPTED_TRIES = 3
+UNREACHABLE_TRIES = 2
+"""A machine without a network must soon turn to its other sources."""
+RESUMES_MAX = 50
+_Result = TypeVar("_Result")
+
+
+class StatusError(OSError):
+    """The server has responded with an error. The text has no address, because that may contain a secret."""
+
+    def __init__(self, status: int, retry_after: str = "") -> None:
+        self.status = status
+        self.is_temporary = status in (408, 429) or (status >= 500 and status not in (501, 505, 511))
+        self.wait_s = _parse_retry_after(retry_after) if self.is_temporary else 0
+        self.detail = f"status {status}" + (f", and asks to wait {self.wait_s:,} s" if self.wait_s else "")
+        super().__init__(f"the server responds with {self.detail}")
+
+
+class CutOff(ConnectionError):
+    """The response has ended before its stated length."""
+
+    def __init__(self) -> None:
+        super().__init__("the response ended early")
+
+
+def call_with_retries(
+    request: Callable[[], _Result], count_kept_bytes: Callable[[], int] = lambda: 0, wait_s_max: int = WAIT_S_MAX
+) -> _Result:
+    """Call `request` until it succeeds, or raise its last error.
+
+    The tries are counted anew whenever `count_kept_bytes` shows that a download has come further.
+    """
+    failures = resumes = kept_bytes = 0
+    waited_s = 0.0
+    while True:
+        try:
+            return request()
+        except (OSError, http.client.HTTPException) as fault:
+            if count_kept_bytes() > kept_bytes and resumes < RESUMES_MAX:
+                kept_bytes = count_kept_bytes()
+                resumes += 1
+                waited_s = failures = 0
+            # The random part keeps parallel downloads from returning all at once.
+            pause_s = max(FIRST_PAUSE_S * 2**failures * random.uniform(1, 1.25), getattr(fault, "wait_s", 0))
+            failures += 1
+            waited_s += pause_s
+            if failures >= _count_allowed_tries(fault) or waited_s > wait_s_max:
+                raise
+        time.sleep(pause_s)
+
+
+def _count_allowed_tries(fault: Exception) -> int:
+    cause = fault.reason if isinstance(fault, URLError) else fault
+    if isinstance(cause, StatusError):
+        return TRIES if cause.is_temporary else 1
+    if isinstance(cause, ssl.SSLCertVerificationError | FileNotFoundError | NotADirectoryError):
+        return 1
+    if isinstance(cause, ConnectionRefusedError | TimeoutError | socket.gaierror):
+        return UNREACHABLE_TRIES
+    if isinstance(cause, ConnectionError | ssl.SSLError | http.client.IncompleteRead | http.client.BadStatusLine):
+        return INTERRUPTED_TRIES
+    return UNREACHABLE_TRIES if isinstance(fault, URLError) else 1
+
+
+def _parse_retry_after(text: str) -> int:
+    """Return the seconds that the header states as a number or as a date, or 0 if it is malformed."""
+    with contextlib.suppress(ValueError, OverflowError):
+        date = email.utils.parsedate_tz(text)
+        seconds = email.utils.mktime_tz(date) - int(time.time()) if date else round(float(text))
+        return min(max(0, seconds), 10**9)
+    return 0

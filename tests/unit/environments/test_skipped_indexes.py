@@ -1,0 +1,123 @@
+"""An extra index may refuse unknown names, but no public package replaces a private one. uv and pip are real."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from tests.support.locking import Locked, isolated_project  # noqa: F401
+from tests.support.loopback_index import built, loopback_index
+from tests.support.scripted_server import reply, scripted_server
+
+from quorate.environments.pure.wheels import Index
+from quorate.errors import MissingPackage, WorldError
+from quorate.execute.packages import retries
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def extra(isolated_project):  # noqa: F811
+    """The extra index refuses everything, and the default index has `rates`."""
+    with loopback_index() as public, scripted_server(reply(403)) as extra, pytest.MonkeyPatch.context() as patch:
+        public.publish("rates")
+        public.only = "rates"
+        patch.setenv("UV_HTTP_RETRIES", "0")
+        patch.setenv("PIP_RETRIES", "0")
+        patch.setattr(retries, "FIRST_PAUSE_S", 0)
+        extra.setenv = patch.setenv
+        yield extra
+
+
+@pytest.fixture(params=["requirements", "variable", "pyproject"])
+def lock(request, extra):
+    def lock(line: str, login: str = "") -> Locked:
+        url = extra.url.replace("//", f"//{login}")
+        if request.param == "pyproject":
+            project = f'[project]\nname = "mine"\ndependencies = ["{line}"]\n'
+            Path("pyproject.toml").write_text(f'{project}[[tool.uv.index]]\nname = "corp"\nurl = "{url}"\n')
+        elif request.param == "variable":
+            extra.setenv("PIP_EXTRA_INDEX_URL", url)
+            Path("requirements.txt").write_text(line)
+        else:
+            Path("requirements.txt").write_text(f"--extra-index-url {url}\n{line}")
+        return Locked("import rates")
+
+    return lock
+
+
+def publish_private(extra) -> None:
+    wheel, content = built("rates", {"rates.py": "ours"})
+    extra.replies["/rates/"] = [reply(200, f'<a href="/{wheel.file_name}">{wheel.file_name}</a>'.encode())]
+    extra.replies[f"/{wheel.file_name}"] = [reply(200, content)]
+
+
+def has_public(locked: Locked) -> bool:
+    return locked.wheels == ["rates 1"] or locked.files["rates.py"] == b""
+
+
+def test_an_open_index_may_refuse_the_names_that_it_lacks(extra, lock):
+    extra.replies["/"] = [reply(200)]
+    for line in ("rates", "rates==1"):
+        locked = lock(line)
+        assert has_public(locked)
+        assert (locked.warnings, locked.result.private) == ("", ())
+    extra.seen.clear()
+    lock("rates==1")
+    assert not extra.seen
+    with pytest.raises(MissingPackage):
+        lock("rates>1")
+
+
+def test_an_index_that_refuses_everything_is_skipped_only_for_a_pin_and_with_a_warning(extra, lock):
+    with pytest.raises(WorldError, match="403 for rates"):
+        lock("rates")
+    assert "may hide a private package" in lock("rates==1").warnings
+    publish_private(extra)
+    assert lock("rates==1").files["rates.py"] == b"ours"
+
+
+def test_only_the_user_can_allow_a_refusal_after_a_password(extra, lock):
+    extra.replies["/"] = [reply(200)]
+    for line in ("rates", "rates==1"):
+        with pytest.raises(WorldError, match="403 for rates") as stop:
+            lock(line, "me:wrong@")
+    extra.setenv(*stop.value.fix.split()[-1].split("="))
+    assert has_public(lock("rates==1", "me:wrong@"))
+
+
+@pytest.mark.parametrize(
+    ("response", "login", "words"),
+    [
+        (reply(401), "", "needs a password"),
+        (reply(401), "me:wrong@", "needs a password"),
+        (reply(403, WWW_Authenticate="Basic"), "", "needs a password"),
+        (reply(429), "", "status 429"),
+        (reply(500), "", "status 500"),
+    ],
+)
+def test_a_failing_index_is_never_skipped(extra, lock, response, login, words):
+    extra.replies["*"] = [response]
+    for line in ("rates", "rates==1"):
+        with pytest.raises(WorldError, match=words):
+            lock(line, login)
+
+
+def test_uv_runs_again_when_the_index_is_ready(extra, lock):
+    publish_private(extra)
+    extra.replies["/rates/"][:0] = [reply(429)] * 3
+    assert lock("rates").files["rates.py"] == b"ours"
+
+
+def test_pip_skips_only_an_open_index(extra):
+    extra.setenv("PIP_EXTRA_INDEX_URL", extra.url)
+    for status, words in ((401, "needs a password"), (429, "status 429"), (403, "403 for rates")):
+        extra.replies["*"] = [reply(status)]
+        with pytest.raises(WorldError, match=words):
+            Index().newest("rates", "", "3.13")
+    extra.replies["/"] = [reply(200)]
+    assert "rates.py" in Index().newest("rates", "", "3.13").sizes
+    extra.shutdown()
+    extra.server_close()
+    with pytest.raises(WorldError, match="cannot be reached"):
+        Index().newest("rates", "==1", "3.13")
