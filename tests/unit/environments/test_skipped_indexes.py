@@ -103,6 +103,13 @@ def test_a_failing_index_is_never_skipped(extra, lock, response, login, words):
             lock(line, login)
 
 
+def test_a_listed_file_that_is_forbidden_is_not_taken_from_another_index(extra, lock):
+    publish_private(extra)
+    del extra.replies["/rates-1-py3-none-any.whl"]
+    with pytest.raises(WorldError, match="status 403"):
+        lock("rates")
+
+
 def test_uv_runs_again_when_the_index_is_ready(extra, lock):
     publish_private(extra)
     extra.replies["/rates/"][:0] = [reply(429)] * 3

@@ -10,6 +10,7 @@ from tests.support.loopback_index import built, loopback_index
 from tests.support.scripted_server import reply, scripted_server
 
 from quorate.client.drafting.http_fetch import fetch
+from quorate.environments.conda import channel
 from quorate.environments.wheels.downloads import Downloads
 from quorate.errors import QuorateError, WorldError
 from quorate.execute.functions.catalogue import PublishedFile, hub
@@ -87,6 +88,16 @@ def test_pauses_grow_and_are_bounded(header, seconds, pauses):
     with scripted_server(reply(429, Retry_After=header)) as server, pytest.raises(WorldError, match="status 429"):
         download(server.url)
     assert list(map(int, pauses)) == seconds
+
+
+def test_the_list_of_a_busy_channel_is_read_after_the_pause(pauses):
+    with scripted_server(reply(404)) as server, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(channel, "RETRIES", 0)
+        patch.setenv(conda.MIRROR_VARIABLE, f"{server.url}/forge")
+        server.replies["/forge/noarch/repodata_shards.msgpack.zst"] = [*[reply(429, Retry_After=7)] * 2, reply(404)]
+        server.replies["/forge/noarch/repodata.json"] = [reply(200, b'{"packages": {}}')]
+        assert channel.CondaForge(print).builds_of("one") == []
+    assert pauses == [7]
 
 
 def test_a_download_resumes_while_it_makes_progress():

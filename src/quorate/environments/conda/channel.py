@@ -13,7 +13,8 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from datetime import UTC, timedelta
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
+from http.client import HTTPException
 from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import unquote
@@ -25,6 +26,8 @@ from rattler.networking.middleware import AddHeadersMiddleware, RetryMiddleware
 from quorate.environments.conda.requirement import PYTHON, R_BASE
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.conda import MIRROR_VARIABLE, download
+from quorate.execute.packages.connections import connection_settings, open_address
+from quorate.execute.packages.retries import StatusError, call_with_retries
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
 from quorate.model.environment_lock import CondaPackage
@@ -98,7 +101,9 @@ class CondaForge:
         if not missing:
             return
         # A channel can refer to other channels. They are never followed.
-        query = self._gateway.query([self._channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled")
+        query = partial(
+            self._gateway.query, [self._channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled"
+        )
         builds = [Build(record) for records in self._wait_for(query) for record in records]
         self._builds |= {name: [] for name in missing}
         for build in sorted(builds, key=lambda build: (build.order, build.time_s)):
@@ -114,7 +119,8 @@ class CondaForge:
 
         A build may exist in both formats of archives.
         """
-        query = self._gateway.query(
+        query = partial(
+            self._gateway.query,
             [self._channel],
             _SUBDIRS,
             [spec],
@@ -135,7 +141,8 @@ class CondaForge:
             rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))
             for name, version in _MACHINE.items()
         ]
-        solving = rattler.solve(
+        solving = partial(
+            rattler.solve,
             [self._channel],
             [_parse_spec(spec) for spec in specs],
             gateway=self._gateway,
@@ -165,7 +172,7 @@ class CondaForge:
         if record.sha256:
             return package
         with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
-            fault = self._wait_for(download(package, Path(folder)))
+            fault = self._wait_for(partial(download, package, Path(folder)))
             content = b"" if fault else Path(folder, package.file_name).read_bytes()
         if fault or record.md5 not in (None, hashlib.md5(content, usedforsecurity=False).digest()):
             what = (
@@ -175,18 +182,33 @@ class CondaForge:
             raise WorldError(what, field="dependencies", fix="try again")
         return CondaPackage(package.subdir, package.file_name, hashlib.sha256(content).digest(), len(content))
 
-    def _wait_for(self, work: Coroutine[Any, Any, _Result]) -> _Result:
+    def _wait_for(self, work: Callable[[], Coroutine[Any, Any, _Result]], *, may_repeat: bool = True) -> _Result:
         thread = ThreadPoolExecutor(1)  # this thread may run an event loop already
         try:
-            result = thread.submit(asyncio.run, work)
+            result = thread.submit(asyncio.run, work())
             if self._slow_at is not None and not wait([result], max(0, self._slow_at - time.monotonic())).done:
                 self._slow_at = None
                 self._note(ProgressNote("choosing the packages from conda-forge; the next run will remember them"))
             return result.result()
         except (exceptions.GatewayError, exceptions.FetchRepoDataError, OSError) as fault:
+            if may_repeat and (busy := re.search(r"\((?:429|503) [\w ]+\) for url \((http\S+)\)", str(fault))):
+                _wait_until_ready(busy[1])
+                return self._wait_for(work, may_repeat=False)
             raise _unreachable(fault) from None
         finally:
             thread.shutdown(wait=False)
+
+
+def _wait_until_ready(address: str) -> None:
+    """Wait as long as a busy server asks, which rattler does not. Raise WorldError if it stays busy."""
+    settings = connection_settings({}, os.environ)
+    try:
+        call_with_retries(
+            partial(open_address, address, settings, {}, [os.environ.get(MIRROR_VARIABLE, "")], REQUEST_S)
+        ).close()
+    except (OSError, HTTPException, ValueError) as fault:
+        if isinstance(fault, StatusError) and fault.is_temporary:  # rattler's next request judges any other failure
+            raise _unreachable(fault) from None
 
 
 def _connect_to(mirror: str) -> tuple[str, Any]:
