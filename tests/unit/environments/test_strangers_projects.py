@@ -14,11 +14,11 @@ from tests.support.loopback_index import loopback_index
 from tests.support.scripts import write
 from tests.support.wheels import needing
 
+from quorate.environments.downloads import Downloads
 from quorate.environments.projects.lock_files import read_lock_file
 from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.environments.projects.project import project_of_file
 from quorate.environments.version_options import UnmetPin
-from quorate.environments.wheels.downloads import Downloads
 from quorate.environments.wheels.uv import Uv, UvQuestion
 from quorate.errors import InvalidField, MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip

@@ -11,7 +11,7 @@ from tests.support.scripted_server import reply, scripted_server
 
 from quorate.client.drafting.http_fetch import fetch
 from quorate.environments.conda import channel
-from quorate.environments.wheels.downloads import Downloads
+from quorate.environments.downloads import Downloads
 from quorate.errors import QuorateError, WorldError
 from quorate.execute.functions.catalogue import PublishedFile, hub
 from quorate.execute.packages import conda, index, retries

@@ -8,8 +8,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
+from quorate.environments.downloads import Downloads
 from quorate.environments.projects.uv_settings import pip_options
-from quorate.environments.wheels.downloads import Downloads
 from quorate.errors import WorldError
 from quorate.execute.packages import index, pip_settings
 from quorate.execute.packages.index_settings import read_index_settings

@@ -7,6 +7,7 @@ nor the packages in it. Its answers are cached, even failures, so a repeated res
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 import subprocess
 import tempfile
@@ -16,6 +17,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from http import HTTPStatus
 from pathlib import Path
 from typing import Literal
 
@@ -23,10 +25,14 @@ import msgspec
 from packaging.specifiers import SpecifierSet
 
 from quorate.crypto.digests import blob_digest
+from quorate.environments.projects.known_packages import WELL_KNOWN
+from quorate.environments.projects.project import normalised
+from quorate.environments.projects.uv_settings import is_public_index, pip_options
 from quorate.environments.pure.package import COMPILED_FIX, Package, described
 from quorate.environments.pure.sdists import as_wheel, unpacked_source
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
+from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.files.user_cache import cache_folder
 from quorate.model.workspace import path_fault
 
@@ -99,9 +105,7 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
         done = run_pip("download", "--no-deps", *pure, "--dest", partial, f"--log={log}", wanted, timeout_s=PIP_S)
         said = log.read_text(errors="replace") if log.exists() else ""
         if "Could not fetch URL" in said and not (done.returncode and "Retrying (" in done.stderr):
-            from quorate.environments.wheels.skipped_indexes import check_skipped_by_pip  # slow to import
-
-            check_skipped_by_pip(name, said, has_wheel=not done.returncode)
+            _check_skipped_indexes(name, said, has_wheel=not done.returncode)
         for wheel in () if done.returncode else Path(partial).glob("*.whl"):
             return wheel.replace(folder / wheel.name)
     no = NoWheel("absent", done.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")[:160])
@@ -114,6 +118,30 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
         no.cause = "compiled" if version else "absent"
         no.source = _only_source(name, version, listed.string)
     return _remembered(no, folder)
+
+
+def _check_skipped_indexes(name: str, log: str, *, has_wheel: bool) -> None:
+    """Raise WorldError if the verbose log of pip shows that it has skipped an index that may have this package."""
+    from quorate.environments.downloads import Downloads, describe_forbidden, describe_status, host_of  # rarely needed
+
+    is_only_index = "extra-index-url" not in read_pip_options()
+    for page, reason in re.findall(r"Could not fetch URL (http\S+): (.*)", log):
+        index = page.rstrip("/").rpartition("/")[0]
+        found = re.search(r"\b(\d{3}) (Client Error|Server Error|error responses)", reason)
+        status = int(found[1]) if found else 0
+        if status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE) or (
+            is_only_index and not has_wheel and status in (0, HTTPStatus.FORBIDDEN)
+        ):
+            continue
+        if has_wheel and (is_public_index(index) or (is_only_index and page.endswith(f"/{normalised(name)}/"))):
+            continue  # the wheel is from one of the user's own sources
+        if not status:
+            what = f"the index at {host_of(page)} cannot be reached, and it may have its own {name}"
+            raise WorldError(what, field="dependencies", fix="try again, or remove that index from pip's settings")
+        if status != HTTPStatus.FORBIDDEN:
+            raise describe_status(page, status)
+        if not Downloads(os.environ, pip_options(), None).forbids_unknown_names(index, has_served=name in WELL_KNOWN):
+            raise describe_forbidden(index, name)
 
 
 def _only_source(name: str, version: str, listing: str) -> str:

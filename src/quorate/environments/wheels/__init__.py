@@ -18,5 +18,4 @@ yanked_files       warns of wheels that were withdrawn
 summary            the first line of the output
 uv                 asks uv, and keeps its answers
 catalog            lists the files that the indexes have of a package, and keeps the lists
-downloads          fetches a page or a file from an index
 """

@@ -22,11 +22,11 @@ import msgspec
 from packaging.specifiers import SpecifierSet
 from packaging.version import InvalidVersion, Version
 
+from quorate.environments.downloads import INDEX_FIX, Downloads, describe_forbidden, hash_of
 from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.environments.projects.project import normalised
 from quorate.environments.projects.uv_settings import is_public_index, is_same_index
 from quorate.environments.stored_json import store_json
-from quorate.environments.wheels.downloads import INDEX_FIX, Downloads, describe_forbidden, hash_of
 from quorate.environments.wheels.uv import FoundWheel, Uv
 from quorate.errors import WorldError
 from quorate.files.user_cache import cache_folder

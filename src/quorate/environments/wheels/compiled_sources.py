@@ -16,11 +16,11 @@ from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_version
 
 from quorate.environments.conda.needs import CondaLock
+from quorate.environments.downloads import hash_of
 from quorate.environments.failed_builds import build_unless_failed, has_failed
 from quorate.environments.projects.own_package import SETUP, OwnPackage
 from quorate.environments.projects.project import normalised
 from quorate.environments.wheels.catalog import IndexFile
-from quorate.environments.wheels.downloads import hash_of
 from quorate.environments.wheels.python_choice import USABLE_SINCE
 from quorate.environments.wheels.refusals import Refusal
 from quorate.environments.wheels.source_archives import list_needs, read_members

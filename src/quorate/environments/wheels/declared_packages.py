@@ -14,6 +14,7 @@ from urllib.parse import unquote
 from packaging.markers import Marker
 from packaging.requirements import InvalidRequirement, Requirement
 
+from quorate.environments.downloads import with_login
 from quorate.environments.projects.address_variables import hide_variables
 from quorate.environments.projects.inline_metadata import declared, uv_table
 from quorate.environments.projects.known_packages import HEADLESS, OF_OTHER_SYSTEMS
@@ -26,7 +27,6 @@ from quorate.environments.pure.importing_script import Importer
 from quorate.environments.pure.package import allows, name_of
 from quorate.environments.version_options import UnmetPin
 from quorate.environments.wheels.catalog import BEST_MATCH
-from quorate.environments.wheels.downloads import with_login
 from quorate.environments.wheels.uv import root_python
 from quorate.errors import InvalidField, MissingPackage
 

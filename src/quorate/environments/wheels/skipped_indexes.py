@@ -1,26 +1,21 @@
 """Keeps a public package from replacing a private one whose index has refused the request.
 
-pip skips an index after any error, and uv skips 401 and 403 when it compares several indexes. But some open indexes,
+uv skips 401 and 403 when it compares several indexes. But some open indexes,
 such as PyTorch's, respond with 403 to every name that they lack, so that status alone cannot be a reason to stop.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http import HTTPStatus
 
+from quorate.environments.downloads import describe_forbidden
 from quorate.environments.projects.known_packages import WELL_KNOWN
-from quorate.environments.projects.project import normalised
-from quorate.environments.projects.uv_settings import is_public_index
 from quorate.environments.wheels.catalog import PAGES_AT_ONCE, Catalog
 from quorate.environments.wheels.declared_packages import DeclaredPackages
-from quorate.environments.wheels.downloads import describe_forbidden, describe_status, host_of
 from quorate.environments.wheels.uv import Uv
-from quorate.errors import WorldError
-from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.files.file_formatting import some
 
 _CLEAR_STATUSES = (HTTPStatus.OK, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
@@ -55,25 +50,3 @@ def check_skipped_by_uv(
         if not uv.compares_indexes(declared.options):
             names = [name for name in names if statuses[name] != HTTPStatus.OK]
     return warnings
-
-
-def check_skipped_by_pip(name: str, log: str, *, has_wheel: bool) -> None:
-    """Raise WorldError if the verbose log of pip shows that it has skipped an index that may have this package."""
-    is_only_index = "extra-index-url" not in read_pip_options()
-    for page, reason in re.findall(r"Could not fetch URL (http\S+): (.*)", log):
-        index = page.rstrip("/").rpartition("/")[0]
-        found = re.search(r"\b(\d{3}) (Client Error|Server Error|error responses)", reason)
-        status = int(found[1]) if found else 0
-        if status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE) or (
-            is_only_index and not has_wheel and status in (0, HTTPStatus.FORBIDDEN)
-        ):
-            continue
-        if has_wheel and (is_public_index(index) or (is_only_index and page.endswith(f"/{normalised(name)}/"))):
-            continue  # the wheel is from one of the user's own sources
-        if not status:
-            what = f"the index at {host_of(page)} cannot be reached, and it may have its own {name}"
-            raise WorldError(what, field="dependencies", fix="try again, or remove that index from pip's settings")
-        if status != HTTPStatus.FORBIDDEN:
-            raise describe_status(page, status)
-        if not Uv(None).downloads([]).forbids_unknown_names(index, has_served=name in WELL_KNOWN):
-            raise describe_forbidden(index, name)

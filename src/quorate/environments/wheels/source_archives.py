@@ -19,10 +19,10 @@ from typing import IO, NamedTuple
 
 from packaging.requirements import InvalidRequirement, Requirement
 
+from quorate.environments.downloads import hash_of
 from quorate.environments.projects.known_packages import ONLY_FASTER
 from quorate.environments.pure.sdists import UNPACKED_BYTES_MAX, installed_files
 from quorate.environments.wheels.catalog import Catalog
-from quorate.environments.wheels.downloads import hash_of
 from quorate.environments.wheels.stored_needs import has_reliable_needs
 from quorate.errors import MissingPackage
 from quorate.execute.native import host_requirements

@@ -22,6 +22,7 @@ from urllib.parse import unquote, urlsplit
 import msgspec
 from uv import find_uv_bin
 
+from quorate.environments.downloads import INDEX_FIX, Downloads, describe_status, hash_of, with_login
 from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.environments.projects.uv_settings import pip_options, uv_settings
 from quorate.environments.projects.uv_without_builds import (
@@ -32,7 +33,6 @@ from quorate.environments.projects.uv_without_builds import (
     write_settings,
 )
 from quorate.environments.stored_json import store_json
-from quorate.environments.wheels.downloads import INDEX_FIX, Downloads, describe_status, hash_of, with_login
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
 from quorate.execute.native.wheel_tags import supported_tags
