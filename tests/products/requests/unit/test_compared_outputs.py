@@ -42,6 +42,8 @@ def locate(checked):
         ("mild 30\nmoderate 20\nsevere [REDACTED]\nTotal 51\n", "", 3),
         ("| grade | n |\n|---|---|\n| mild | 30 |\n| severe | <5 |\n| Total | 31 |\n", "", 4),
         ('{"mild": 30, "severe": "[REDACTED]", "total": 31}', "", 2),
+        ("day,calls,sent,kept,seen\nMon,900,41,12,53\nTue,870,38,19,57\nWed,911,44,*,45\n", "", 4),
+        ("what,n\nmild,30\nmoderate,21\nsevere,--\nTotal,52\nmen,25\nwomen,27\n", "", 4),
         ("grade,n\nmild,30\nsevere,[removed]\nTotal,31\n", "", 3),
     ],
 )
@@ -54,6 +56,7 @@ def test_a_hidden_count_that_can_be_worked_out_is_flagged(text, other, row):
     [
         (MEANS, MASKED, False, 4),
         (MEANS, "grade\nmild      30\nsevere     1\n", False, 4),
+        ("grade,sex,when,mean\nmild,f,May,2.5\nsevere,m,May,3.5\n", "grade,sex,n\nmild,f,30\nsevere,m,1\n", False, 3),
         (MEANS, "", True, 4),
         ("grade,mean (SD)\nmild,214.5 (8.8)\nsevere,231 (NA)\n", "", False, 3),
         ("grade,n,mean\nmild,30,214.5\nsevere,<8,231\n", "", False, 3),
@@ -77,6 +80,8 @@ def test_the_statistic_of_one_person_is_flagged(text, other, has_real, row):
         ('what,all\n"Median [Min, Max]","61 [18, 93]"\n', 2),
         ("what,all\nAge range,18-93\n", 2),
         ("ward,earliest\neast,2020-03-01\n", 2),
+        ("grade,n\nmild,30\nStays lasted between 12 and 340 days,\n", 3),
+        ("term,p value\nward,0.25\nshortest and longest stay,12 to 340\n", 3),
         ("[1] 200 249\n", 1),
         ("249\n", 1),
     ],
@@ -95,6 +100,7 @@ def test_minima_and_maxima_are_flagged(text, row):
         ",min,max\nward,1,2\n",
         "     grade ward  days\n1     mild    1 214.0\n2 moderate    1 239.0\n3     mild    2 215.0\n",
         "        1  2 Sum\n  mild 15 15  30\n",
+        "grade,n\nmild,30\nAdmissions from 2019 to 2024,\n",
         "age range,n\n<5,40\n5-17,52\n",
         "income,n\nLowest,40\nMiddle,61\nHighest,52\n",
         "what,n,mean\nclearance (ml/min),51,80.5\nmax heart rate,51,150.5\n",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from itertools import combinations
 from typing import Literal, NamedTuple
 
 from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_numeric, split_words
@@ -25,6 +26,7 @@ _EXTREME = re.compile(
 )
 # These are minutes, and ranges and ranks that belong to many people.
 _NOT_EXTREME = re.compile(r"(/|\d[ -]?|per |in )min\b|(quartile|iq|normal|of|in)[ _]range|est[ _]\w+ile", re.I)
+_SPAN = re.compile(r"\b(between|from|aged) (?!(19|20)\d\d\b)-?\d[\d.,]*+ ?(and|to|[-–]) ?-?\d", re.I)
 _MODEL = re.compile(r"\b(coef\w*|estimate|beta|hr|or|rr|odds|ratio|[lu]?ci|p|pr|pval\w*|statistic)\b")
 _SPREAD = re.compile(r"\b(sd|std|stdev|stddev|deviation|var|variance|se|sem)\b")
 _NO_SPREAD = r"(?:<?na>?|nan|null|\.|0(?:\.0+)?)"
@@ -73,12 +75,15 @@ def _find_extremes_in_line(
     table: OutputTable, line: Sequence[Cell], bounds: Sequence[_Bounds], *, is_likely: bool
 ) -> Iterator[Finding]:
     shown = {number.value for cell in line for number in read_numbers(cell.text)}
+    is_note = sum(bool(cell.text) for cell in line) == 1
     for cell in line:
         values = {number.value for number in read_numbers(cell.text)}
         if not values or not cell.row:
             continue
         words = set(split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}").split())
-        if _is_named_extreme(cell, line[0], is_likely=is_likely, is_single=len(shown) == 1):
+        text = cell.text[:CELL_CHARS_MAX]
+        is_stated = is_note and len(values) > 1 and (_names_extreme(text) or _SPAN.search(text))
+        if is_stated or _is_named_extreme(cell, line[0], is_likely=is_likely, is_single=len(shown) == 1):
             if not any(name <= words and values <= ends - rare for name, ends, rare in bounds):
                 yield Finding("extreme", cell, "this seems to be a minimum or maximum")
             continue
@@ -128,7 +133,9 @@ def _is_named_extreme(cell: Cell, first: Cell, *, is_likely: bool, is_single: bo
         elif own in ("lowest", "highest") or "(min)" in name:
             is_extreme = is_likely or not (is_other or "(" in text)
         else:
-            is_plain = bool(_EXTREME.fullmatch(own) or re.search("imum$|^oldest|^youngest", own))
+            is_plain = bool(
+                _EXTREME.fullmatch(own) or re.search("imum$|oldest|youngest", own) or _EXTREME.findall(own)[1:]
+            )
             is_extreme = is_plain or is_likely or is_single or not is_other
         if is_extreme:
             return True
@@ -160,7 +167,9 @@ def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels
     for row in table.rows:
         is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
         has_size = row.labels in large or is_counted
-        is_row_small = row.labels in small or (not has_size and any((label,) in small for label in row.labels))
+        # A part of a small group is small too.
+        wider = (labels for size in range(1, len(row.labels)) for labels in combinations(row.labels, size))
+        is_row_small = row.labels in small or (not has_size and not small.isdisjoint(wider))
         for before, cell in zip([None, *row.cells], row.cells, strict=False):
             is_count = cell in table.counts and (_is_called_count(cell) or not any(table.counts[cell]))
             if is_count or cell.row in flagged or not (is_numeric(cell.text) and read_numbers(cell.text)):

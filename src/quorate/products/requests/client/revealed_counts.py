@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Container, Iterator, Sequence
-from itertools import accumulate, product
+from itertools import accumulate, combinations, product
 from statistics import median
 from typing import NamedTuple
 
@@ -16,6 +16,7 @@ _TOTAL = re.compile(r"\b(totals?|subtotal|all|overall|sum)\b|^n$")
 _STATED_TOTAL = re.compile(r"\bn ?= ?(\d[\d,]{0,18})", re.I)
 _RUN_MAX = 25
 _Column = Sequence[tuple[Row, Cell]]
+_Factors = dict[int | str, Number]
 
 
 class _Series(NamedTuple):
@@ -45,7 +46,7 @@ def find_revealed(
         for one in series[table]:
             yield from _subtract(table, one, known[one.name], few, budget)
         for column in table.columns:
-            yield from _find_by_ratio(table, column, few, budget)
+            yield from _find_by_example(table, column, few, budget)
         for other in everything:
             budget.spend(1)
             if other is not table and table.counts and other.counts:
@@ -121,30 +122,35 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
         # A column may list several variables without a gap, and its total may have any name.
         sums = [0, *accumulate(counts)]
         totals = {*series.totals, max(counts)}
-        for at in masks:
+        dashes = [at for at, cell in enumerate(series.parts) if cell.text and cell not in table.counts]
+        for at in masks or (dashes if len(dashes) == 1 else []):
             runs = product(sums[max(at - _RUN_MAX, 0) : at + 1], sums[at + 1 : at + _RUN_MAX])
             if any(find_total(part, totals) for part in {end - start for start, end in runs} - {0}):
                 yield Finding("revealed", series.parts[at], said)
 
 
-def _find_by_ratio(table: OutputTable, column: _Column, few: int, budget: Budget) -> Iterator[Finding]:
-    """Yield the hidden counts that follow from a percentage or rate, as the nearest visible counts do."""
+def _find_by_example(table: OutputTable, column: _Column, few: int, budget: Budget) -> Iterator[Finding]:
+    """Yield the hidden counts that follow from the rest of their row in the same way as the nearest visible counts."""
     for at, (row, cell) in enumerate(column):
         if not is_hidden(cell.text):
             continue
         budget.spend(2 * _RUN_MAX)
-        near = [pair for pair in column[max(at - _RUN_MAX, 0) : at + _RUN_MAX] if table.counts.get(pair[1], [0])[0]]
-        near.sort(key=lambda pair: abs(pair[1].row - cell.row))
+        near = [pair for pair in column[max(at - _RUN_MAX, 0) : at + _RUN_MAX] if pair[1] in table.counts]
+        near.sort(key=lambda pair: (not table.counts[pair[1]][0], abs(pair[1].row - cell.row)))
         if not near:
             continue
         examples = [(table.counts[one][0], _list_factors(other, one, budget)) for other, one in near[:4]]
         own = _list_factors(row, cell, budget)
+        if _is_small_remainder(own, examples, few, budget):
+            yield Finding("revealed", cell, "a total in its row, minus its other parts, gives this count")
         shares = [
             key for key, number in own.items() if number.error < 0.5 or key in (cell.key, *_list_percentages(row))
         ]
         for share, base in product(shares, [None, *own]):
             budget.spend(10)
-            scales = [count / value for count, factors in examples if (value := _multiply(factors, share, base))]
+            scales = [
+                count / value for count, factors in examples if count and (value := _multiply(factors, share, base))
+            ]
             if base == share or len(scales) < (1 if share == cell.key and base is None else 2):
                 continue
             scale = median(scales)
@@ -154,6 +160,22 @@ def _find_by_ratio(table: OutputTable, column: _Column, few: int, budget: Budget
                 break
         if cell in table.masks:
             yield from _subtract_from_base(table, column, cell, few, budget)
+
+
+def _is_small_remainder(own: _Factors, examples: Sequence[tuple[int, _Factors]], few: int, budget: Budget) -> bool:
+    """Return whether one column minus up to three others gives the count of each example, and a small one in `own`."""
+    keys = [key for key, number in own.items() if number.value.is_integer() and all(key in one for _, one in examples)]
+    totals: dict[tuple[float, ...], list[int | str]] = {}
+    for key in keys:
+        totals.setdefault(tuple(factors[key].value - count for count, factors in examples), []).append(key)
+    for parts in (parts for size in (1, 2, 3) for parts in combinations(keys, size)):
+        budget.spend(2)
+        sums = tuple(sum(factors[key].value for key in parts) for _, factors in examples)
+        for total in totals.get(sums, ()) if any(sums) else ():
+            values = [own[key].value for key in (total, *parts)]
+            if 1 <= values[0] - sum(values[1:]) <= few and any(value % 5 for value in values):
+                return True
+    return False
 
 
 def _subtract_from_base(table: OutputTable, column: _Column, mask: Cell, few: int, budget: Budget) -> Iterator[Finding]:
@@ -176,7 +198,7 @@ def _list_percentages(row: Row) -> list[int | str]:
     return [cell.key for cell in row.cells if re.search("%|per ?c|pct|prop|share", cell.heading + cell.text[-1:], re.I)]
 
 
-def _list_factors(row: Row, count: Cell, budget: Budget) -> dict[int | str, Number]:
+def _list_factors(row: Row, count: Cell, budget: Budget) -> _Factors:
     """Return the numbers beside a count, by their column. Its own column has what follows it in brackets."""
     budget.spend(len(row.cells) * (2 + len(row.cells) // 4))
     texts = {cell.key: cell.text for cell in row.cells if not is_hidden(cell.text)}
@@ -184,7 +206,7 @@ def _list_factors(row: Row, count: Cell, budget: Budget) -> dict[int | str, Numb
     return {key: numbers[0] for key, text in texts.items() if "<" not in text and (numbers := read_numbers(text))}
 
 
-def _multiply(factors: dict[int | str, Number], *keys: int | str | None) -> float:
+def _multiply(factors: _Factors, *keys: int | str | None) -> float:
     return math.prod(factors[key].value if key in factors else 0 for key in keys if key is not None)
 
 
