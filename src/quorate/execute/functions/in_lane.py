@@ -25,6 +25,7 @@ from quorate.model.trap import RunStatus
 SOURCE, MODEL = "/source", "/model"
 NOTED_DIGEST = ".digest"
 CONVERT = "import pathlib, pkgutil, sys; pkgutil.resolve_name(sys.argv[1]).convert(*map(pathlib.Path, sys.argv[2:]))"
+CHECK = "import pathlib, sys, quorate_models.tied_weights as tied; tied.check_tied_weights(pathlib.Path(sys.argv[2]))"
 
 
 async def convert(model: CatalogueModel, source: Path, target: Path) -> None:
@@ -32,8 +33,9 @@ async def convert(model: CatalogueModel, source: Path, target: Path) -> None:
     target.mkdir(exist_ok=True)
     normalise(target, 0o755)
     mounts = (JailMount(_in_store(source), SOURCE), JailMount(_in_store(target), MODEL, is_writable=True))
+    code = f"{CHECK}; {CONVERT}" if model.is_added else CONVERT
     with contextlib.ExitStack() as held, JailSupervisors() as supervisors:
-        command = await lane_command(("-c", CONVERT, model.target, SOURCE, MODEL), model.wheels, mounts, held)
+        command = await lane_command(("-c", code, model.target, SOURCE, MODEL), model.wheels, mounts, held)
         ended = await supervisors.run(NativeStore().folder, command)
     if ended.status is not RunStatus.SUCCESS:
         said = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status.replace("_", " ")

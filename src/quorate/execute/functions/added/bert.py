@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from quorate.execute.functions.added.family import Config, Description, Family, ModelFiles, Needs, unsupported
+import re
+
+from quorate.execute.functions.added.family import V2, Config, Description, Family, ModelFiles, Needs, unsupported
 from quorate.model.units import MIB
 
 POOLING = "1_Pooling/config.json"
+NORMALIZE = "2_Normalize/config.json"
+SENTENCES = "sentence_bert_config.json"
 MODULES = [("Transformer", ""), ("Pooling", "1_Pooling"), ("Normalize", "2_Normalize")]
 POOLING_MODES = ("pooling_mode_mean_tokens", "pooling_mode_cls_token")
 WIDTH_MAX = 1024
 TOKENS_MAX = 512
+_PACKAGE = re.compile(r"^sentence_transformers\.(models|(base|sentence_transformer)\.modules)\.(\w+\.)?")
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
@@ -29,38 +34,68 @@ def describe(config: Config, files: ModelFiles) -> Description:
     config.choice("add_cross_attention", False)
     tokens = ("pad_token_id", "bos_token_id", "eos_token_id", "type_vocab_size")
     config.refuse_others(*tokens, "id2label", "label2id", "tie_word_embeddings")
-    _check_modules(files, width)
-    sentences = files.config("sentence_bert_config.json")
-    sentences.integer("max_seq_length", 3, min(positions, TOKENS_MAX))
-    sentences.choice("do_lower_case", False)
-    sentences.refuse_others()
+    _check_modules(files)
+    pooling = files.config(POOLING)
+    _check_pooling(pooling, width)
+    sentences = files.config(SENTENCES)
+    _check_transformer(sentences, files.config("tokenizer_config.json"), positions)
     _check_tokenizer(files)
-    return Description(("tokenizer.json", "sentence_bert_config.json", "modules.json", POOLING), parameters)
+    paths = ("tokenizer.json", SENTENCES, "modules.json", POOLING)
+    if pooling.get("pooling_mode") or not sentences.get("max_seq_length"):
+        return Description((*paths, "tokenizer_config.json"), parameters, V2)
+    return Description(paths, parameters)
 
 
-def _check_modules(files: ModelFiles, width: int) -> None:
+def _check_transformer(sentences: Config, tokenizer: Config, positions: int) -> None:
+    """Check the first module. Since sentence-transformers 5.4, its maximum length is saved with the tokenizer."""
+    most = min(positions, TOKENS_MAX)
+    if sentences.get("max_seq_length") is not None:
+        sentences.integer("max_seq_length", 3, most)
+    elif positions > most or tokenizer.number("model_max_length", 3, 1e40, positions) < positions:
+        tokenizer.integer("model_max_length", 3, most)
+    sentences.choice("do_lower_case", False)
+    sentences.choice("transformer_task", "feature-extraction")
+    sentences.choice("modality_config", {"text": {"method": "forward", "method_output_name": "last_hidden_state"}})
+    sentences.choice("module_output_name", "token_embeddings")
+    sentences.refuse_others("unpad_inputs")
+
+
+def _check_modules(files: ModelFiles) -> None:
     if not files.has("modules.json"):
         raise unsupported("this BERT model has no modules.json, so it does not state how to embed a sentence")
     listed = files.json("modules.json")
     modules = [Config("an item of modules.json", one) for one in (listed if isinstance(listed, list) else [None])]
-    found = [(str(one.get("type")).removeprefix("sentence_transformers.models."), one.get("path")) for one in modules]
+    found = [(_PACKAGE.sub("", str(one.get("type"))), one.get("path")) for one in modules]
     if found not in (MODULES, MODULES[:2]):
         names = ", ".join(name for name, _ in found)
         raise unsupported(f"modules.json lists {names!a:.120}, but only Transformer, Pooling, Normalize is supported")
-    pooling = files.config(POOLING)
+    if found == MODULES and files.has(NORMALIZE):
+        scaling = files.config(NORMALIZE)
+        scaling.choice("module_input_name", "sentence_embedding")
+        scaling.choice("module_output_name", "sentence_embedding", None)
+        scaling.refuse_others()
+    if files.has("config_sentence_transformers.json"):
+        library = files.config("config_sentence_transformers.json")
+        library.choice("default_prompt_name", None)
+        library.choice("truncate_dim", None)
+        library.choice("model_type", "SentenceTransformer")
+        library.refuse_others("__version__", "prompts", "similarity_fn_name", "requirements")
+
+
+def _check_pooling(pooling: Config, width: int) -> None:
     pooling.choice("word_embedding_dimension", width)
+    pooling.choice("embedding_dimension", width)
+    if "pooling_mode" in pooling.values:
+        if pooling.get("pooling_mode") not in ("mean", "cls", ["mean"], ["cls"]):
+            raise pooling.refused("pooling_mode", "either 'mean' or 'cls'")
+        pooling.refuse_others("include_prompt")
+        return
     modes = [key for key, value in pooling.values.items() if key.startswith("pooling_mode_") and value is not False]
     if POOLING_MODES[0] not in pooling.values:  # the library would add the mean to any other mode
         raise pooling.refused(POOLING_MODES[0], "true or false")
     if len(modes) != 1 or modes[0] not in POOLING_MODES or pooling.get(modes[0]) is not True:
         raise unsupported(f"{POOLING} selects {modes!a:.120}, but only {' or '.join(POOLING_MODES)} is supported")
     pooling.refuse_others("include_prompt", *(key for key in pooling.values if key.startswith("pooling_mode_")))
-    if files.has("config_sentence_transformers.json"):
-        library = files.config("config_sentence_transformers.json")
-        library.choice("default_prompt_name", None)
-        library.choice("truncate_dim", None)
-        library.choice("model_type", "SentenceTransformer")
-        library.refuse_others("__version__", "prompts", "similarity_fn_name")
 
 
 def _check_tokenizer(files: ModelFiles) -> None:
@@ -80,10 +115,12 @@ def _check_tokenizer(files: ModelFiles) -> None:
         raise splitter.refused("type", "a pre-tokenizer that splits at white space")
     options = files.config("tokenizer_config.json")
     options.choice("truncation_side", "right")
+    if "truncation_side" not in options.values:
+        tokenizer.section("truncation").choice("direction", "Right")
     options.choice("split_special_tokens", False)
     options.choice("auto_map", None)
-    kind = options.choice("tokenizer_class", "BertTokenizer", "BertTokenizerFast", "PreTrainedTokenizerFast")
-    if kind == "PreTrainedTokenizerFast":
+    plain = ("PreTrainedTokenizerFast", "TokenizersBackend")
+    if options.choice("tokenizer_class", "BertTokenizer", "BertTokenizerFast", *plain) in plain:
         return
     normalizer = tokenizer.section("normalizer")
     normalizer.choice("type", "BertNormalizer")
@@ -99,7 +136,7 @@ def _check_tokenizer(files: ModelFiles) -> None:
 
 def needs(millions: int, variant: str) -> Needs:
     """Scale the measurements of all-minilm-l6-v2."""
-    if variant:
+    if variant not in ("", V2):
         raise ValueError(variant)
     weights_bytes = 4_100_000 * millions
     return Needs(weights_bytes + 16 * MIB, weights_bytes * 5 // 4 + 96 * MIB, 256 * MIB, max(0.5, millions / 25))
@@ -111,5 +148,8 @@ FAMILY = Family(
     recognises=lambda config: config.get("model_type") == "bert",
     describe=describe,
     needs=needs,
-    target="quorate_models.sentence_encoder:SentenceEncoder",
+    targets={
+        "": "quorate_models.sentence_encoder:SentenceEncoder",
+        V2: "quorate_models.sentence_encoder_v2:SentenceEncoderV2",
+    },
 )

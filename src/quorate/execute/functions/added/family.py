@@ -9,6 +9,9 @@ from quorate.errors import InvalidField
 from quorate.execute.functions.catalogue import PublishedFile
 
 WEIGHTS = "model.safetensors"
+V2 = "v2"
+"""The variant of a model that its family's first class cannot run. A build covers the code of its class, so a change to
+that class would separate the buyers and providers of earlier releases from newer ones."""
 OTHER_MODEL = "choose another model; docs/guides/models/adding.md lists what is supported"
 WITHOUT_EFFECT = (
     "_name_or_path",
@@ -18,6 +21,8 @@ WITHOUT_EFFECT = (
     "gradient_checkpointing",
     "initializer_range",
     "model_type",
+    "output_attentions",
+    "output_hidden_states",
     "torch_dtype",
     "transformers_version",
     "transformers.js_config",
@@ -89,6 +94,9 @@ class ModelFiles(Protocol):
     def has(self, path: str) -> bool:
         """Return whether the file exists."""
 
+    def text(self, path: str) -> str:
+        """Return the content of a UTF-8 file of bounded size. A missing or malformed file is refused."""
+
     def json(self, path: str) -> Any:
         """Return the content of a JSON file of bounded size. A missing or malformed file is refused."""
 
@@ -131,7 +139,7 @@ class Family(NamedTuple):
     needs: Callable[[int, str], Needs]
     """Takes the parameters, rounded up to millions, and the variant. A buyer has only these, from the model's name.
     It raises ValueError for a variant that `describe` never gives."""
-    target: str = ""
-    """Its class, if that differs from the class of `like`."""
+    targets: Mapping[str, str] = {}
+    """The class of each variant for which it differs from the class of `like`."""
     reads_shards: bool = False
     """Whether its class also converts weights that are split into several files."""

@@ -8,6 +8,8 @@ GENERATION = "generation_config.json"
 SET_BY_THE_CALL = ("do_sample", "temperature", "top_p", "top_k", "max_length", "max_new_tokens")
 """The publisher's defaults for these give way to the arguments of a call."""
 NEUTRAL = {"repetition_penalty": 1, "no_repeat_ngram_size": 0, "num_beams": 1, "min_length": 0}
+PROMPT_TOKENS_MAX = 256
+"""A sentence for T5 and a prompt for Whisper stay below this length."""
 
 
 def check_generation(generation: Config) -> None:
@@ -17,6 +19,18 @@ def check_generation(generation: Config) -> None:
     generation.refuse_others(
         *SET_BY_THE_CALL, "_from_model_config", "bos_token_id", "pad_token_id", "cache_implementation"
     )
+
+
+def pads_or_truncates(files: ModelFiles) -> bool:
+    """Return whether tokenizer.json would change the length of a single prompt.
+
+    transformers saves the padding and the truncation of a tokenizer's last call, but does not apply them to the next.
+    """
+    tokenizer = files.config("tokenizer.json")
+    padding = tokenizer.section("padding")
+    if padding.get("strategy", "BatchLongest") != "BatchLongest" or padding.get("pad_to_multiple_of"):
+        return True
+    return tokenizer.section("truncation").integer("max_length", 0, 2**64, PROMPT_TOKENS_MAX) < PROMPT_TOKENS_MAX
 
 
 def check_tokenizer_options(files: ModelFiles) -> Config:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import re
 
+from quorate.errors import InvalidField
 from quorate.execute.functions.added.family import Config, Description, Family, ModelFiles, Needs, unsupported
 from quorate.execute.functions.added.generation import GENERATION, check_generation, check_tokenizer_options
 from quorate.model.units import MIB
@@ -12,13 +13,14 @@ from quorate_models import llama_config
 
 TEMPLATE = "chat_template.jinja"
 OPTIONAL = (GENERATION, TEMPLATE, "special_tokens_map.json")
+TEMPLATE_TOKENS = {"bos_token", "eos_token", "unk_token", "sep_token", "pad_token", "cls_token", "mask_token"}
 CACHE_STEP_BYTES = 64 * MIB
 """The variant counts the keys and values of a full context in this unit."""
 PARSED = (*llama_config.Config._fields, "head_dim", "rope_theta", "rope_scaling", "rope_parameters")
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the network, the end of an answer and the tokenizer. The template is first read in the jail."""
+    """Check the network, the end of an answer and the tokenizer. The template is first parsed in the jail."""
     config.choice("architectures", ["LlamaForCausalLM"])
     config.choice("hidden_act", "silu")
     config.choice("rope_interleaved", False)
@@ -47,11 +49,24 @@ def describe(config: Config, files: ModelFiles) -> Description:
     )
 
 
+def _check_template(files: ModelFiles, options: Config) -> None:
+    """Refuse a template that uses a token with a name of the model's own, for which it would get an empty text."""
+    template = files.text(TEMPLATE) if files.has(TEMPLATE) else options.get("chat_template")
+    if not template:
+        raise unsupported("this Llama model has no chat_template, so it does not state how to spell a conversation")
+    names = {key for key, value in options.values.items() if key.endswith("_token") and isinstance(value, str | dict)}
+    for key in ("extra_special_tokens", "model_specific_special_tokens"):
+        if isinstance(named := options.get(key), dict):
+            names.update(named)
+    if used := (names - TEMPLATE_TOKENS).intersection(re.findall(r"\w+", str(template))):
+        said = f"the chat_template uses {min(used)!a:.60}, but only standard names such as eos_token are supported"
+        raise InvalidField(said, field="model", fix="replace that name in the template with the token's text in quotes")
+
+
 def _check_tokenizer(files: ModelFiles) -> None:
     """Refuse a tokenizer that the reference library would use differently from what tokenizer.json says."""
     options = check_tokenizer_options(files)
-    if not options.get("chat_template") and not files.has(TEMPLATE):
-        raise unsupported("this Llama model has no chat_template, so it does not state how to spell a conversation")
+    _check_template(files, options)
     classes = ("PreTrainedTokenizerFast", "TokenizersBackend", "GPT2Tokenizer", "GPT2TokenizerFast")
     kind = options.choice("tokenizer_class", "LlamaTokenizer", "LlamaTokenizerFast", *classes)
     if not kind.startswith("Llama"):

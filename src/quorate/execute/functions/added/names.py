@@ -46,7 +46,7 @@ def find_model(name: str) -> CatalogueModel | None:
         name=name,
         task=like.task,
         rank=ADDED_RANK,
-        target=family.target or like.target,
+        target=family.targets.get(parts[3] or "", like.target),
         repository="",
         revision="",
         licence="see its publisher",

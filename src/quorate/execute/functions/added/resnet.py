@@ -27,8 +27,9 @@ IMAGENET_CLASSES = 1000
 DESCRIPTIVE = (
     *("tag", "custom_load", "fixed_input_size", "num_classes", "pool_size", "first_conv", "classifier", "license"),
     *("test_input_size", "test_crop_pct", "min_input_size", "origin_url", "paper_ids", "paper_name", "description"),
-    "notes",
+    *("notes", "test_pool_size"),
 )
+FOR_TRAINING = ("drop_rate", "drop_path_rate", "drop_block_rate", "zero_init_last")
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
@@ -37,8 +38,11 @@ def describe(config: Config, files: ModelFiles) -> Description:
         raise unsupported("this ResNet has the layout of transformers, but only that of timm is supported")
     trunk, features = TRUNKS[config.choice("architecture", *TRUNKS)]
     config.choice("global_pool", "avg")
-    config.choice("model_args", None, {})
     classes = config.integer("num_classes", 1, 30_000)
+    arguments = config.section("model_args")
+    for key, value in {"num_classes": classes, "in_chans": 3, "global_pool": "avg"}.items():
+        arguments.choice(key, value)
+    arguments.refuse_others(*FOR_TRAINING)
     photo = config.section("pretrained_cfg")
     labels = _find_labels(config, photo, classes)
     config.refuse_others("num_features")

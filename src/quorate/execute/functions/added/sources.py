@@ -1,4 +1,4 @@
-"""Builds the entry of a model from a revision in the hub or from a directory. It reads only JSON files of bounded size,
+"""Builds the entry of a model from a revision in the hub or from a directory. It reads only text files of bounded size,
 and downloads no weights: the hub states their hash."""
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from quorate.model.units import MIB
 
 CONFIG = "config.json"
 INDEX = "model.safetensors.index.json"
+ADAPTER = "adapter_config.json"
 SHARDS_MAX = 32
 SMALL_BYTES_MAX = 32 * MIB
 BYTES_PER_PARAMETER_MAX = 8
@@ -75,6 +76,9 @@ def _describe_commit(repository: str, commit: str) -> CatalogueModel:
 
 
 def _describe(files: _Files) -> CatalogueModel:
+    if files.has(ADAPTER):
+        fix = "merge the adapter with merge_and_unload() of peft, and save the model to an empty directory"
+        raise InvalidField(f"the model has an adapter ({ADAPTER}), which is not supported", field="model", fix=fix)
     config = files.config(CONFIG)
     family = next((one for one in FAMILIES if one.recognises(config)), None)
     if family is None:
@@ -132,13 +136,20 @@ class _Files(abc.ABC):
     def has(self, path: str) -> bool:
         return self.size_of(path) is not None
 
-    def json(self, path: str) -> Any:
+    def text(self, path: str) -> str:
         if path not in self._contents:
             size_bytes = self._require_size(path, SMALL_BYTES_MAX)
             with self.fetch(path).open("rb") as file:
                 self._contents[path] = file.read(size_bytes)
         try:
-            return json.loads(self._contents[path].decode())
+            return self._contents[path].decode()
+        except UnicodeDecodeError:
+            raise unsupported(f"{path} is not valid UTF-8") from None
+
+    def json(self, path: str) -> Any:
+        text = self.text(path)
+        try:
+            return json.loads(text)
         except (ValueError, RecursionError):
             raise unsupported(f"{path} is not valid JSON") from None
 
@@ -152,6 +163,9 @@ class _Files(abc.ABC):
 
     def _require_size(self, path: str, bytes_max: int) -> int:
         size_bytes = self.size_of(path)
+        if size_bytes is None and path == "tokenizer.json":
+            fix = "write it with AutoTokenizer.from_pretrained(MODEL).save_pretrained(DIRECTORY) of transformers"
+            raise InvalidField(f"the model has no {path}", field="model", fix=fix)
         if size_bytes is None:
             raise unsupported(f"the model has no {path}")
         if size_bytes > bytes_max:

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
-from quorate.execute.functions.added.family import Config, Description, Family, ModelFiles, Needs, unsupported
-from quorate.execute.functions.added.generation import GENERATION, check_generation, check_tokenizer_options
+from quorate.execute.functions.added.family import V2, Config, Description, Family, ModelFiles, Needs, unsupported
+from quorate.execute.functions.added.generation import (
+    GENERATION,
+    check_generation,
+    check_tokenizer_options,
+    pads_or_truncates,
+)
 from quorate.model.units import MIB
 
 LANGUAGES = {"de": "German", "fr": "French", "ro": "Romanian"}
@@ -42,10 +47,10 @@ def describe(config: Config, files: ModelFiles) -> Description:
     if files.has(GENERATION):
         generation = files.config(GENERATION)
         for key, value in TOKENS.items():
-            generation.choice(key, value)
+            generation.choice(key, value, [value])
         check_generation(generation)
     _check_tokenizer(files)
-    return Description(("tokenizer.json",), parameters)
+    return Description(("tokenizer.json",), parameters, V2 if pads_or_truncates(files) else "")
 
 
 def _check_tokenizer(files: ModelFiles) -> None:
@@ -60,10 +65,17 @@ def _check_tokenizer(files: ModelFiles) -> None:
 
 def needs(millions: int, variant: str) -> Needs:
     """Scale the measurements of t5-small and t5-base."""
-    if variant:
+    if variant not in ("", V2):
         raise ValueError(variant)
     weights_bytes = 4_100_000 * millions
     return Needs(weights_bytes + 16 * MIB, weights_bytes + 128 * MIB, (256 + 4 * millions) * MIB, max(1, millions / 25))
 
 
-FAMILY = Family("t5", "t5-small", lambda config: config.get("model_type") == "t5", describe, needs)
+FAMILY = Family(
+    "t5",
+    "t5-small",
+    lambda config: config.get("model_type") == "t5",
+    describe,
+    needs,
+    {V2: "quorate_models.translate_v2:TranslatorV2"},
+)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from quorate.execute.functions.added.family import Config, Description, Family, ModelFiles, Needs
+from quorate.execute.functions.added.family import V2, Config, Description, Family, ModelFiles, Needs
+from quorate.execute.functions.added.generation import GENERATION, NEUTRAL, pads_or_truncates
 from quorate.model.units import MIB
+from quorate_models.whisper_defaults import read_defaults
 
+PREPROCESSOR = "preprocessor_config.json"
+PROCESSOR = "processor_config.json"
 HEAD_SIZE = 64
 VOCABULARY = 51865
 FIXED = {
@@ -24,7 +28,7 @@ FOR_TRAINING = (
 )
 UNUSED = ("classifier_proj_size", "use_weighted_layer_sum", "median_filter_width", "num_hidden_layers")
 SET_BY_DECODER = ("bos_token_id", "pad_token_id", "forced_decoder_ids", "begin_suppress_tokens", "max_length")
-"""The decoder follows Whisper's own rules for timestamps, and takes the language and the task from the buyer."""
+"""The decoder follows Whisper's own rules for timestamps. `read_defaults` finds a forced language or task."""
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
@@ -43,31 +47,47 @@ def describe(config: Config, files: ModelFiles) -> Description:
         layer = width * (squares * width + 2 * config.integer(f"{part}_ffn_dim", 1, 5120))
         parameters += layer * config.integer(f"{part}_layers", 1, 32)
     config.refuse_others(*FOR_TRAINING, *UNUSED, *SET_BY_DECODER, "suppress_tokens")
-    _check_generation(files.config("generation_config.json"))
-    sound = files.config("preprocessor_config.json")
+    defaults = _check_generation(files.config(GENERATION))
+    _check_sound(files)
+    lists_filters = files.has(PREPROCESSOR) and isinstance(files.config(PREPROCESSOR).get("mel_filters"), list)
+    if pads_or_truncates(files) or defaults or not lists_filters:
+        return Description(("tokenizer.json", GENERATION), parameters, V2)
+    return Description(("tokenizer.json", GENERATION, PREPROCESSOR), parameters)
+
+
+def _check_sound(files: ModelFiles) -> None:
+    """Check the spectrogram's settings. transformers 5 saves them with the processor, and looks there first."""
+    processor = Config(PROCESSOR, files.json(PROCESSOR) if files.has(PROCESSOR) else {})
+    section = next(filter(processor.get, ("feature_extractor", "audio_processor")), None)
+    sound = processor.section(section) if section else files.config(PREPROCESSOR)
     for key, value in (SOUND | {"dither": 0, "padding_value": 0, "padding_side": "right"}).items():
         sound.choice(key, value)
-    if not isinstance(sound.get("mel_filters"), list):
-        raise sound.refused("mel_filters", "a file that lists them")
-    sound.refuse_others(
-        "feature_extractor_type", "processor_class", "return_attention_mask", "n_samples", "nb_max_frames"
-    )
-    return Description(("tokenizer.json", "generation_config.json", "preprocessor_config.json"), parameters)
+    derived = ("mel_filters", "n_samples", "nb_max_frames")
+    sound.refuse_others(*derived, "feature_extractor_type", "processor_class", "return_attention_mask")
 
 
-def _check_generation(config: Config) -> None:
+def _check_generation(config: Config) -> dict[str, str]:
+    """Return the model's own defaults for the arguments of a call."""
     fixed = {"is_multilingual": True, "no_timestamps_token_id": 50363, "prev_sot_token_id": 50361}
-    for key, value in (TOKENS | fixed | {"max_initial_timestamp_index": 50}).items():
+    for key, value in TOKENS.items():
+        config.choice(key, value, [value])
+    for key, value in (NEUTRAL | fixed | {"max_initial_timestamp_index": 50}).items():
         config.choice(key, value)
     for key, kind in (("lang_to_id", dict), ("task_to_id", dict), ("suppress_tokens", list)):
         if not isinstance(config.get(key), kind):
             raise config.refused(key, "a collection of tokens")
-    config.refuse_others(*SET_BY_DECODER, "alignment_heads", "return_timestamps", "_from_model_config")
+    config.refuse_others(
+        *SET_BY_DECODER, "alignment_heads", "return_timestamps", "_from_model_config", "language", "task"
+    )
+    try:
+        return read_defaults(config.values)
+    except ValueError as key:
+        raise config.refused(str(key), f"a {key} of Whisper") from None
 
 
 def needs(millions: int, variant: str) -> Needs:
     """Scale the measurements of the catalogue's three sizes."""
-    if variant:
+    if variant not in ("", V2):
         raise ValueError(variant)
     weights_bytes = 4_100_000 * millions
     loaded_bytes = weights_bytes * 6 // 5 + 120 * MIB
@@ -75,5 +95,10 @@ def needs(millions: int, variant: str) -> Needs:
 
 
 FAMILY = Family(
-    "whisper", "whisper-tiny-float32", lambda config: config.get("model_type") == "whisper", describe, needs
+    "whisper",
+    "whisper-tiny-float32",
+    lambda config: config.get("model_type") == "whisper",
+    describe,
+    needs,
+    {V2: "quorate_models.whisper_v2:TranscriberV2"},
 )

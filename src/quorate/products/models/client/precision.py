@@ -16,9 +16,12 @@ PRECISIONS = {
     "quorate_models.chat:Chat": "int8",
     "quorate_models.resnet:ImageClassifier": "float32",
     "quorate_models.sentence_encoder:SentenceEncoder": "float32",
+    "quorate_models.sentence_encoder_v2:SentenceEncoderV2": "float32",
     "quorate_models.translate:Translator": "float32",
+    "quorate_models.translate_v2:TranslatorV2": "float32",
     "quorate_models.whisper:Transcriber": "int8",
     "quorate_models.whisper_float32:Float32Transcriber": "float32",
+    "quorate_models.whisper_v2:TranscriberV2": "float32",
 }
 
 
