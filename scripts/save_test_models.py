@@ -38,6 +38,13 @@ def fill_weights(model: Any) -> Any:
     return model.eval()
 
 
+def save_as_trained(model: Any, directory: str) -> None:
+    """Save a model with the defaults that an evaluation by Seq2SeqTrainer adds in transformers 5."""
+    if list_defaults := getattr(model.generation_config, "_get_default_generation_params", None):
+        model.generation_config.update(**list_defaults(), defaults_only=True)
+    model.save_pretrained(directory)
+
+
 def load_tokenizer(kind: str, backend: Any, **options: Any) -> Any:
     """Load a tokenizer from a file, as a user loads that of a base model."""
     with tempfile.TemporaryDirectory() as base:
@@ -112,7 +119,7 @@ def save_t5(directory: str, *, has_own_head: bool = False, **last_call: Any) -> 
     model = transformers.T5ForConditionalGeneration(config)
     if has_own_head:
         model.lm_head.weight = torch.nn.Parameter(model.shared.weight.clone())
-    fill_weights(model).save_pretrained(directory)
+    save_as_trained(fill_weights(model), directory)
     tokens = transformers.AutoTokenizer.from_pretrained(directory)(f"translate English to German: {QUESTION}").input_ids
     answer = transformers.AutoModelForSeq2SeqLM.from_pretrained(directory).generate(
         torch.tensor([tokens]), max_new_tokens=2 * len(tokens) + 10, output_scores=True, return_dict_in_generate=True
@@ -141,7 +148,7 @@ def save_whisper(directory: str) -> Any:
     model.generation_config.suppress_tokens = []
     model.generation_config.language = "german"
     model.generation_config.task = "transcribe"
-    model.save_pretrained(directory)
+    save_as_trained(model, directory)
     extractor = transformers.AutoFeatureExtractor.from_pretrained(directory)
     features = extractor(SOUND / 32768, sampling_rate=16_000, return_tensors="pt").input_features
     model = transformers.WhisperForConditionalGeneration.from_pretrained(directory)

@@ -58,7 +58,7 @@ def test_a_llama_gives_the_prompt_and_the_scores_of_transformers(tmp_path, age, 
     tokens = model.prompt(read_request(request.encode(), [], {}))
     assert tokens == expected["tokens"]
     scores = llama.Context(model._model, len(tokens)).scores(tokens)[-1]
-    assert scores[:8] == pytest.approx(expected["scores"], abs=0.08 * scores.std())  # The weights have 8 bits.
+    assert scores[:8] == pytest.approx(expected["scores"], abs=0.08 * float(scores.std()))  # The weights have 8 bits.
 
 
 @AGES
@@ -138,6 +138,8 @@ def test_a_model_keeps_the_name_and_the_class_that_release_0_4_gave_it(tmp_path,
         ("whisper", "generation_config", "language", ["de", "en"]),
         ("whisper", "generation_config", "task", "summarize"),
         ("whisper", "generation_config", "num_beams", 5),
+        ("whisper", "generation_config", "do_sample", True),
+        ("t5", "generation_config", "encoder_repetition_penalty", 1.5),
         ("resnet", "config", "model_args", {"global_pool": "max"}),
     ],
 )

@@ -7,18 +7,29 @@ from quorate.execute.functions.added.family import Config, ModelFiles, unsupport
 GENERATION = "generation_config.json"
 SET_BY_THE_CALL = ("do_sample", "temperature", "top_p", "top_k", "max_length", "max_new_tokens")
 """The publisher's defaults for these give way to the arguments of a call."""
-NEUTRAL = {"repetition_penalty": 1, "no_repeat_ngram_size": 0, "num_beams": 1, "min_length": 0}
+NEUTRAL = {
+    **dict.fromkeys(("repetition_penalty", "encoder_repetition_penalty", "typical_p"), 1),
+    **dict.fromkeys(("num_beams", "num_beam_groups", "num_return_sequences"), 1),
+    **dict.fromkeys(("no_repeat_ngram_size", "encoder_no_repeat_ngram_size", "min_length"), 0),
+    **dict.fromkeys(("epsilon_cutoff", "eta_cutoff", "diversity_penalty"), 0),
+    "remove_invalid_values": False,
+}
+"""The values that turn these rules off. The Seq2SeqTrainer of transformers 5 saves every one of them."""
+UNUSED = (
+    *("_from_model_config", "bos_token_id", "pad_token_id", "cache_implementation", "output_scores"),
+    *("return_dict_in_generate", "early_stopping", "length_penalty", "num_assistant_tokens", "target_lookbehind"),
+    *("num_assistant_tokens_schedule", "assistant_confidence_threshold", "assistant_lookbehind"),
+)
+"""These choose no token in a search with one beam and without an assistant model."""
 PROMPT_TOKENS_MAX = 256
 """A sentence for T5 and a prompt for Whisper stay below this length."""
 
 
-def check_generation(generation: Config) -> None:
+def check_generation(generation: Config, *handled: str) -> None:
     """Refuse a rule that would make the reference library choose other tokens."""
     for key, value in NEUTRAL.items():
         generation.choice(key, value, None)
-    generation.refuse_others(
-        *SET_BY_THE_CALL, "_from_model_config", "bos_token_id", "pad_token_id", "cache_implementation"
-    )
+    generation.refuse_others(*SET_BY_THE_CALL, *UNUSED, *handled)
 
 
 def pads_or_truncates(files: ModelFiles) -> bool:

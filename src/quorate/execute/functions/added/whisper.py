@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.execute.functions.added.family import V2, Config, Description, Family, ModelFiles, Needs
-from quorate.execute.functions.added.generation import GENERATION, NEUTRAL, pads_or_truncates
+from quorate.execute.functions.added.generation import GENERATION, check_generation, pads_or_truncates
 from quorate.model.units import MIB
 from quorate_models.whisper_defaults import read_defaults
 
@@ -71,14 +71,12 @@ def _check_generation(config: Config) -> dict[str, str]:
     fixed = {"is_multilingual": True, "no_timestamps_token_id": 50363, "prev_sot_token_id": 50361}
     for key, value in TOKENS.items():
         config.choice(key, value, [value])
-    for key, value in (NEUTRAL | fixed | {"max_initial_timestamp_index": 50}).items():
+    for key, value in (fixed | {"max_initial_timestamp_index": 50, "do_sample": False, "temperature": 1}).items():
         config.choice(key, value)
     for key, kind in (("lang_to_id", dict), ("task_to_id", dict), ("suppress_tokens", list)):
         if not isinstance(config.get(key), kind):
             raise config.refused(key, "a collection of tokens")
-    config.refuse_others(
-        *SET_BY_DECODER, "alignment_heads", "return_timestamps", "_from_model_config", "language", "task"
-    )
+    check_generation(config, *SET_BY_DECODER, "alignment_heads", "return_timestamps", "language", "task")
     try:
         return read_defaults(config.values)
     except ValueError as key:
