@@ -165,7 +165,7 @@ def save_resnet(directory: str) -> Any:
 
 
 PLAIN = "PreTrainedTokenizerFast"
-ROPE = {"rope_theta": 50.0, "rope_scaling": {"type": "linear", "factor": 2.0}}
+ROPE: dict[str, Any] = {"rope_theta": 50.0, "rope_scaling": {"type": "linear", "factor": 2.0}}
 MODELS: dict[str, Any] = {
     "bert": partial(save_bert, pooling="mean", length=10, kind="BertTokenizer", dtype="float32", is_cased=False),
     "bert-cased": partial(save_bert, pooling="cls", length=None, kind=PLAIN, dtype="bfloat16", is_cased=True),

@@ -106,7 +106,7 @@ class _Transfer:
 
 
 def _read_validator(response: HTTPResponse) -> str:
-    validator = response.headers.get("ETag") or response.headers.get("Last-Modified", "")
+    validator = response.headers.get("ETag") or response.headers.get("Last-Modified") or ""
     return "" if validator.startswith("W/") else validator
 
 

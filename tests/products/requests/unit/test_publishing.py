@@ -6,13 +6,16 @@ import csv
 import io
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from quorate.bundle.format import sha256_of
 from quorate.errors import BadBundle, BadSignature, BadTable, BadText, PolicyRefused, UnknownData
 from quorate.products.requests.client import table_cells
-from quorate.products.requests.client.published import find_published, read_published
+from quorate.products.requests.client.published import find_published, list_published, read_published
 from quorate.products.requests.client.publishing import Publication, publish_draft
+from quorate.products.requests.client.real_tables import read_real_tables
 from quorate.texts.signed import SignedText
 
 DRAFT = """
@@ -197,3 +200,11 @@ def test_a_few_real_rows_in_an_own_mock_are_refused_unless_chance_explains_them(
         publish(draft)
     write("own.csv", 1000, common[:50])
     assert publish(draft).own.description.version == 1
+
+
+def test_the_output_checks_read_a_published_parquet_file():
+    pq.write_table(pa.table({"age": [31, 58, 77]}), "ages.parquet")
+    table = 'name = "ages"\nfile = "ages.parquet"\npath = "ages.parquet"\nlayout = { format = "parquet" }'
+    publish(f'name = "clinic"\n[[tables]]\n{table}\ncolumns = [{{ name = "age", type = "integer" }}]')
+    _, (real,) = read_real_tables(*list_published())
+    assert real.bounds == {"age": (31, 77)}

@@ -137,5 +137,5 @@ def _estimate_rows(content: bytes, table: TableForm) -> int:
         require_reader()
         from quorate.tables.parquet_source import ParquetSource
 
-        return ParquetSource(content, table.path).rows
+        return len(ParquetSource(content, table.path).rows)
     return content.count(table.layout.line_end[-1].encode()) - 1 if table.layout.format == "csv" else 0
