@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import csv
 import re
+import time
+import weakref
 from collections import Counter
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache, lru_cache
 from typing import Any
@@ -26,6 +29,7 @@ PLAIN_COLUMNS_MAX = 64
 RESERVED_BYTES_MAX = 64 * MIB
 """For each column of plain texts, pyarrow reserves the size of the whole input. Beyond this, a copy gives it back."""
 ODD_ROWS_AT_ONCE = 10_000
+RELEASE_MS_MAX = 2000
 
 
 class Grid:
@@ -117,6 +121,26 @@ def _batches(data: memoryview, dialect: Dialect, width: int, is_small: bool) -> 
         odd[row.number - 1] = row.text
         return "skip"
 
+    view = data[:]
+    lent = (weakref.ref(view), weakref.ref(set_aside))
+    try:
+        batches = _read_batches(view, dialect, width, is_small, set_aside)
+    except pa.ArrowInvalid:  # its traceback would keep both objects alive
+        batches = None
+    del view, set_aside
+    # A thread of pyarrow may still hold these objects. If it frees them while Python exits, the process aborts.
+    for _ in range(RELEASE_MS_MAX):
+        if all(reference() is None for reference in lent):
+            break
+        time.sleep(0.001)
+    if batches is None:
+        raise csv.Error("pyarrow cannot split the rows")
+    return batches, odd
+
+
+def _read_batches(
+    data: memoryview, dialect: Dialect, width: int, is_small: bool, set_aside: Callable[[Any], str]
+) -> list[list[Any]]:
     names = list(map(str, range(width)))
     pool = _pool(is_small)
     kind = pa.string() if width <= PLAIN_COLUMNS_MAX else pa.dictionary(pa.int32(), pa.string())
@@ -134,8 +158,8 @@ def _batches(data: memoryview, dialect: Dialect, width: int, is_small: bool) -> 
         pool,
     )
     if is_small:
-        return [batch.columns for batch in batches], odd
-    return [[pa.concat_arrays([part.cast(pa.string())], pool) for part in batch.columns] for batch in batches], odd
+        return [batch.columns for batch in batches]
+    return [[pa.concat_arrays([part.cast(pa.string())], pool) for part in batch.columns] for batch in batches]
 
 
 def _with_odd_rows(columns: list[Any], odd: dict[int, str], dialect: Dialect, name: str) -> Grid:
