@@ -35,6 +35,7 @@ class VersionOptions(NamedTuple):
     `packages_from` (`--packages-from`) is the one environment file to read, in place of those that the project has.
     `python` (`--python-version`) is a minor version of Python that the command names.
     `packages` (`--package`) are requirements for Python, beside those of the project.
+    With `for_service`, the version files count if `packages_from` names no Python, and then those of a former host.
     """
 
     as_of: datetime | None = None
@@ -42,6 +43,7 @@ class VersionOptions(NamedTuple):
     packages_from: Path | None = None
     python: str = ""
     packages: tuple[str, ...] = ()
+    for_service: bool = False
 
 
 def version_options(as_of: str, nearest: bool, packages_from: Path | None, folder: Path) -> VersionOptions:

@@ -94,6 +94,34 @@ def test_the_forced_tokens_of_a_whisper_are_its_defaults(settings, defaults):
     assert read_defaults(tokens | settings) == defaults
 
 
+def test_a_language_that_only_config_json_forces_is_refused(tmp_path):
+    restore_model("new", "whisper", tmp_path)
+    generation = tmp_path / "generation_config.json"
+    change(tmp_path / "config.json", {"forced_decoder_ids": [[1, 50261]]})
+    unset = dict.fromkeys(("language", "task", "forced_decoder_ids"))
+    change(generation, unset)
+    with pytest.raises(InvalidField, match='set "language": "de" in generation_config'):
+        describe_directory(tmp_path)
+    for settings in ({"language": "de"}, {"task": "transcribe"}, {"forced_decoder_ids": [[1, None]]}):
+        change(generation, unset | settings)
+        describe_directory(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("file", "values", "option"),
+    [
+        ("tokenizer", {"normalizer": {"type": "Sequence", "normalizers": [{"type": "Lowercase"}]}}, "do_lower_case"),
+        ("sentence_bert_config", {"do_lower_case": True}, "do_lower_case"),
+        ("config_sentence_transformers", {"truncate_dim": 4}, "truncate_dim"),
+    ],
+)
+def test_a_refused_encoder_is_told_which_option_to_omit(tmp_path, file, values, option):
+    restore_model("new", "bert", tmp_path)
+    change(tmp_path / f"{file}.json", values)
+    with pytest.raises(InvalidField, match=f"save it .*without {option}"):
+        describe_directory(tmp_path)
+
+
 @AGES
 def test_a_resnet_gives_the_probabilities_of_timm(tmp_path, age):
     model, expected = load(tmp_path, age, "resnet")

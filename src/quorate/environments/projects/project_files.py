@@ -14,7 +14,13 @@ from quorate.environments.project_layout import BINDER_FOLDERS
 from quorate.environments.projects.local_pythons import text_of
 from quorate.environments.projects.lock_files import LockFile, read_lock_file
 from quorate.environments.projects.project import Project, nearest_project, project_folders, project_of_file
-from quorate.environments.projects.python_requests import VERSION_FILES, PythonRequest, request_in, version_files
+from quorate.environments.projects.python_requests import (
+    VERSION_FILES,
+    PythonRequest,
+    find_outdated_host,
+    request_in,
+    version_files,
+)
 from quorate.environments.version_options import UnmetPin, VersionOptions
 
 if TYPE_CHECKING:
@@ -94,7 +100,12 @@ class ProjectFiles:
     def python_requests(self) -> list[PythonRequest]:
         requests = [PythonRequest(self._options.python, COMMAND)] if self._options.python else []
         requests += [request for path in self._version_files if (request := request_in(path))]
-        requests += [PythonRequest(lock.pythons, lock.path.name) for lock in self.locks if lock.pythons]
+        requests += self._requests_of_lists
+        return requests or (find_outdated_host(self.folders) if self._options.for_service else [])
+
+    @cached_property
+    def _requests_of_lists(self) -> list[PythonRequest]:
+        requests = [PythonRequest(lock.pythons, lock.path.name) for lock in self.locks if lock.pythons]
         requests += [PythonRequest(*stated) for stated in self.project.pythons] if self.project else []
         if self.python_source and self.conda.python:
             requests.append(PythonRequest(self.conda.python, self.python_source.name))
@@ -121,7 +132,10 @@ class ProjectFiles:
     @cached_property
     def _version_files(self) -> list[Path]:
         if chosen := self._options.packages_from:
-            return [chosen] if chosen.name in VERSION_FILES else []
+            if chosen.name in VERSION_FILES:
+                return [chosen]
+            if not self._options.for_service or self._requests_of_lists:
+                return []
         return list(version_files(self.folders))
 
     @cached_property

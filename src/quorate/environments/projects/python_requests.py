@@ -15,6 +15,10 @@ VERSION_FILES = (".python-version", "runtime.txt")
 PATCHES_MAX = 40
 _PLAIN = re.compile(r"(?:==?\s*)?(\d+(?:\.\d+){0,2})(\.?\*)?")
 _IN_FILE = re.compile(r"(?:c?python[-@]?)?(\d+(?:\.\d+){0,2})(?:$|[-/])|([<>=~].*)")
+_HOST_LINES = {
+    "Dockerfile": r"(?im)^[ \t]*FROM +(?:--\S+ +)?(?:\S+/)?python:(\d)(?:\.(\d\d?))?\b",
+    "app.yaml": r"""(?m)^runtime: *["']?python(\d)(\d\d?)?\b""",
+}
 
 
 class PythonRequest(NamedTuple):
@@ -52,6 +56,25 @@ class PythonRequest(NamedTuple):
         except InvalidSpecifier:
             return False
         return any(choice.contains(f"{minor}.{patch}") for choice in choices for patch in range(PATCHES_MAX))
+
+
+PYTHON_OF_HARNESS = PythonRequest(">=3.9", "a service of edition 3")
+
+
+def find_outdated_host(folders: Sequence[Path]) -> list[PythonRequest]:
+    """Return the request of the nearest Dockerfile or app.yaml, if they name only Pythons too old for a service.
+
+    A newer version there is no reason to move an app to another runtime.
+    """
+    for folder in folders:
+        if paths := [folder / name for name in _HOST_LINES if os.path.isfile(folder / name)]:
+            named = [
+                PythonRequest(".".join(filter(None, parts)), path.name)
+                for path in paths
+                for parts in re.findall(_HOST_LINES[path.name], text_of(path))
+            ]
+            return [] if any(one.plain == "3" or PYTHON_OF_HARNESS.allows(one.plain) for one in named) else named[-1:]
+    return []
 
 
 def version_files(folders: Sequence[Path]) -> Iterator[Path]:

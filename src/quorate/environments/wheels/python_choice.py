@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from quorate.environments.projects.project_files import COMMAND, NEAREST
-from quorate.environments.projects.python_requests import PATCHES_MAX, PythonRequest
+from quorate.environments.projects.python_requests import PATCHES_MAX, VERSION_FILES, PythonRequest
 from quorate.environments.version_options import UnmetPin
 from quorate.environments.wheels.catalog import Catalog
 from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
@@ -212,9 +212,11 @@ def _allowed_by_all(requests: Sequence[PythonRequest]) -> list[str]:
         allowed = list(filter(request.allows, allowed))
         others = [other for other in requests[:place] if _disagree(request, other)]
         if others or not allowed:
-            what = f"{(others or requests)[0]}, but {request}"
-            fix = "correct one of them, or choose the file to use with --packages-from FILE"
-            raise UnmetPin(what, field="python", fix=fix)
+            first = (others or requests)[0]
+            fix = "correct one of them"
+            if not {first.place, request.place}.issubset(VERSION_FILES):
+                fix += ", or choose the file to use with --packages-from FILE"
+            raise UnmetPin(f"{first}, but {request}", field="python", fix=fix)
     return allowed
 
 

@@ -11,6 +11,7 @@ from tests.support.locking import OLDER, OURS, Locked, isolated_project  # noqa:
 from tests.support.scripts import write
 from tests.support.wheels import wheel
 
+from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.pure import wheels
 from quorate.environments.pure.importing_script import Importer
 from quorate.environments.version_options import VersionOptions
@@ -164,6 +165,8 @@ def test_an_app_deploys_without_a_package_that_cannot_be_locked_unless_it_import
     [
         ({"runtime.txt": "python-3.7.5"}, "3.9"),
         ({"runtime.txt": "python-2.7.18"}, "3.9"),
+        ({"Dockerfile": "FROM --platform=linux/amd64 python:3.7.4-slim AS base"}, "3.9"),
+        ({"app.yaml": "runtime: python38"}, "3.9"),
         ({"runtime.txt": "python-3.8.1", ".python-version": "3.11"}, "3.11"),
         ({"Pipfile": '[requires]\npython_version = "3.6"'}, "3.9"),
         ({"pyproject.toml": '[tool.poetry.dependencies]\npython = "~3.8"'}, "3.9"),
@@ -263,7 +266,33 @@ def test_edition_2_names_each_version_that_it_replaces() -> None:
     files = {"app.py": "import flask\n" + APP, "requirements.txt": "flask==0.9", ".python-version": "3.7"}
     notes = pack(files, edition=2)[1]
     assert "warning: .python-version asks for Python 3.7, and edition 2 has" in notes
+    assert "pass --edition 3 --nearest-versions" in notes
     assert f"flask {OLDEST['flask']}; --edition 3 keeps the project's versions" in notes
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"Dockerfile": "# FROM python:3.7\nFROM python:3.11"},
+        {"Dockerfile": "FROM python:2.7 AS assets\nFROM python:3-slim"},
+        {"Dockerfile": "FROM python:3.7", "app.yaml": "runtime: python310"},
+        {"Dockerfile": "FROM python:3.7", ".python-version": "3"},
+    ],
+)
+def test_the_file_of_a_former_host_does_not_move_a_newer_app(files: dict[str, str]) -> None:
+    assert pack({"app.py": APP, **files})[0].release.app_edition == 2
+
+
+@pytest.mark.slow
+def test_a_chosen_list_without_a_python_keeps_the_version_files() -> None:
+    versions = VersionOptions(packages_from=Path("web.txt").absolute())
+    with pytest.raises(UserError, match="which a service cannot run"):
+        pack({"app.py": APP, "web.txt": "", "runtime.txt": "python-3.7.9"}, PackOptions(versions=versions))
+    assert not ProjectFiles(Path.cwd(), versions).python_requests  # a job reads only the chosen file
+    with pytest.raises(UserError, match=r"correct one of them$"):
+        pack({"runtime.txt": "python-3.11.4", ".python-version": "3.12"}, PackOptions(versions=versions))
+    options = PackOptions(versions=VersionOptions(packages_from=Path("Pipfile").absolute()))
+    assert lock_of(pack({"Pipfile": '[requires]\npython_version = "3.9"'}, options)[0]).python == "3.9"
 
 
 def test_an_app_in_python_2_is_not_given_an_option_of_run() -> None:

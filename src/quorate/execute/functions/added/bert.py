@@ -14,6 +14,7 @@ MODULES = [("Transformer", ""), ("Pooling", "1_Pooling"), ("Normalize", "2_Norma
 POOLING_MODES = ("pooling_mode_mean_tokens", "pooling_mode_cls_token")
 WIDTH_MAX = 1024
 TOKENS_MAX = 512
+_WITHOUT_LOWER_CASE = "save it with its original tokenizer and without do_lower_case, and pass it lower-case text"
 _PACKAGE = re.compile(r"^sentence_transformers\.(models|(base|sentence_transformer)\.modules)\.(\w+\.)?")
 
 
@@ -53,7 +54,8 @@ def _check_transformer(sentences: Config, tokenizer: Config, positions: int) -> 
         sentences.integer("max_seq_length", 3, most)
     elif positions > most or tokenizer.number("model_max_length", 3, 1e40, positions) < positions:
         tokenizer.integer("model_max_length", 3, most)
-    sentences.choice("do_lower_case", False)
+    if sentences.get("do_lower_case"):
+        raise sentences.refused("do_lower_case", "False", _WITHOUT_LOWER_CASE)
     sentences.choice("transformer_task", "feature-extraction")
     sentences.choice("modality_config", {"text": {"method": "forward", "method_output_name": "last_hidden_state"}})
     sentences.choice("module_output_name", "token_embeddings")
@@ -77,7 +79,8 @@ def _check_modules(files: ModelFiles) -> None:
     if files.has("config_sentence_transformers.json"):
         library = files.config("config_sentence_transformers.json")
         library.choice("default_prompt_name", None)
-        library.choice("truncate_dim", None)
+        if library.get("truncate_dim") is not None:
+            raise library.refused("truncate_dim", "None", "save it without truncate_dim")
         library.choice("model_type", "SentenceTransformer")
         library.refuse_others("__version__", "prompts", "similarity_fn_name", "requirements")
 
@@ -123,6 +126,9 @@ def _check_tokenizer(files: ModelFiles) -> None:
     if options.choice("tokenizer_class", "BertTokenizer", "BertTokenizerFast", *plain) in plain:
         return
     normalizer = tokenizer.section("normalizer")
+    if isinstance(parts := normalizer.get("normalizers"), list) and {"type": "Lowercase"} in parts:
+        cause = "tokenizer.json has the Lowercase step that do_lower_case adds, which is not supported"
+        raise unsupported(cause, _WITHOUT_LOWER_CASE)
     normalizer.choice("type", "BertNormalizer")
     overrides = (
         ("do_lower_case", "lowercase", True),

@@ -31,9 +31,9 @@ WITHOUT_EFFECT = (
 """These keys, and those that contain `dropout`, change no result of a trained model."""
 
 
-def unsupported(cause: str) -> InvalidField:
+def unsupported(cause: str, fix: str = OTHER_MODEL) -> InvalidField:
     """Return the error for a model that cannot be run as its publisher meant it."""
-    return InvalidField(cause, field="model", fix=OTHER_MODEL)
+    return InvalidField(cause, field="model", fix=fix)
 
 
 class Config:
@@ -82,10 +82,10 @@ class Config:
         if others:
             raise unsupported(f"{self.path} has the unsupported key {others[0]!a:.60}, which may change the result")
 
-    def refused(self, key: str, supported: str) -> InvalidField:
+    def refused(self, key: str, supported: str, fix: str = OTHER_MODEL) -> InvalidField:
         """Return the error for the value of a key."""
         found = f"sets {key} to {self.values[key]!a:.60}" if key in self.values else f"does not set {key}"
-        return unsupported(f"{self.path} {found}, but only {supported} is supported")
+        return unsupported(f"{self.path} {found}, but only {supported} is supported", fix)
 
 
 class ModelFiles(Protocol):

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from quorate.execute.functions.added.family import V2, Config, Description, Family, ModelFiles, Needs
+import json
+
+from quorate.execute.functions.added.family import V2, Config, Description, Family, ModelFiles, Needs, unsupported
 from quorate.execute.functions.added.generation import GENERATION, check_generation, pads_or_truncates
 from quorate.model.units import MIB
 from quorate_models.whisper_defaults import read_defaults
@@ -47,7 +49,7 @@ def describe(config: Config, files: ModelFiles) -> Description:
         layer = width * (squares * width + 2 * config.integer(f"{part}_ffn_dim", 1, 5120))
         parameters += layer * config.integer(f"{part}_layers", 1, 32)
     config.refuse_others(*FOR_TRAINING, *UNUSED, *SET_BY_DECODER, "suppress_tokens")
-    defaults = _check_generation(files.config(GENERATION))
+    defaults = _check_generation(files.config(GENERATION), config.get("forced_decoder_ids"))
     _check_sound(files)
     lists_filters = files.has(PREPROCESSOR) and isinstance(files.config(PREPROCESSOR).get("mel_filters"), list)
     if pads_or_truncates(files) or defaults or not lists_filters:
@@ -66,8 +68,11 @@ def _check_sound(files: ModelFiles) -> None:
     sound.refuse_others(*derived, "feature_extractor_type", "processor_class", "return_attention_mask")
 
 
-def _check_generation(config: Config) -> dict[str, str]:
-    """Return the model's own defaults for the arguments of a call."""
+def _check_generation(config: Config, older_forced: object) -> dict[str, str]:
+    """Return the model's own defaults for the arguments of a call.
+
+    `older_forced` has the forced tokens of config.json. transformers falls back to them, but the decoder does not.
+    """
     fixed = {"is_multilingual": True, "no_timestamps_token_id": 50363, "prev_sot_token_id": 50361}
     for key, value in TOKENS.items():
         config.choice(key, value, [value])
@@ -78,9 +83,16 @@ def _check_generation(config: Config) -> dict[str, str]:
             raise config.refused(key, "a collection of tokens")
     check_generation(config, *SET_BY_DECODER, "alignment_heads", "return_timestamps", "language", "task")
     try:
-        return read_defaults(config.values)
+        defaults = read_defaults(config.values)
+        fallback = read_defaults({**config.values, "forced_decoder_ids": older_forced})
     except ValueError as key:
         raise config.refused(str(key), f"a {key} of Whisper") from None
+    if config.get("forced_decoder_ids") is None and fallback != defaults:
+        raise unsupported(
+            f"config.json forces a language or task with forced_decoder_ids, but only {GENERATION} may do so",
+            f"set {json.dumps(fallback)[1:-1]} in {GENERATION}, in a local copy if the model is from the hub",
+        )
+    return defaults
 
 
 def needs(millions: int, variant: str) -> Needs:

@@ -213,7 +213,8 @@ class AppPackages:
     def describe_other_python(self) -> str:
         """Return which file of the project excludes the runtime's Python, or an empty text. Raises a UserError."""
         python = ".".join(self._runtime.runtime.version.split(".")[:2])
-        for request in ProjectFiles(self._project.folder, VersionOptions()).python_requests:
+        options = VersionOptions(for_service=not self._app.has_block)
+        for request in ProjectFiles(self._project.folder, options).python_requests:
             if not request.allows(python):
                 return f"{request}, and edition {self._edition} has {python}"
         return ""

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.environments.projects.project import Project, normalised
 from quorate.environments.projects.project_files import ProjectFiles
-from quorate.environments.projects.python_requests import PythonRequest
+from quorate.environments.projects.python_requests import PYTHON_OF_HARNESS
 from quorate.environments.version_options import VersionOptions
 from quorate.environments.wheels.python_choice import PythonChoice
 from quorate.errors import TooLarge, UserError
@@ -28,7 +28,6 @@ from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
 from quorate.scripts.steps.locking import lock_packages
 from quorate.scripts.steps.private_packages import refuse_in_service
 
-PYTHON_OF_HARNESS = PythonRequest(">=3.9", "a service of edition 3")
 _LIST_PACKAGE = "list it in requirements.txt"
 _NAME_PYTHON = "write a version into the file .python-version"
 _FOR_HOSTS = {
@@ -83,6 +82,7 @@ def _advise_on_python(python: PythonChoice) -> str:
 
 
 def _list_needs(place: AppPlace, app: AppCode, versions: VersionOptions) -> JobNeeds:
+    versions = versions._replace(for_service=True)
     importer = app.script.importer._replace(own=frozenset(app.sources.own.tops), versions=versions)
     project = ProjectFiles(importer.folder, versions).project
     if project is None and not (versions.packages_from or importer.has_block):

@@ -163,7 +163,8 @@ def _packages(
     else:
         with suppress(UserError):  # these editions do not need a readable lock file
             if mismatch := gathering.describe_other_python():
-                note(f"warning: {mismatch}, so requests may fail although the app starts")
+                fix = "; for the nearest Python, pass --edition 3 --nearest-versions" if edition == EDITION else ""
+                note(f"warning: {mismatch}, so requests may fail although the app starts{fix}")
     later: list[str] = []  # these notes would be wrong for edition 3
     try:
         packages = gathering.files(
