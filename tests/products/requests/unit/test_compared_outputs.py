@@ -6,8 +6,9 @@ from quorate.products.requests.client import output_checks
 from quorate.products.requests.client.real_tables import RealTable
 from quorate.products.requests.rules.description import Column, Layout, ReleaseRules, TableForm
 
-COLUMNS = (Column("grade", "text"), Column("ward", "integer"), Column("days", "integer"))
+COLUMNS = (Column("grade", "text"), Column("ward", "integer"), Column("days", "integer"), Column("seen", "date"))
 STAYS = [["mild"] * 30 + ["moderate"] * 20 + ["severe"], ["1", "2"] * 25 + ["2"], [*map(str, range(200, 250)), "231"]]
+STAYS.append(["2020-01-05", *["2020-02-01"] * 48, "2020-12-30", "2020-06-07"])
 MEANS = "grade,mean\nmild,214.5\nmoderate,239.5\nsevere,231.0\n"
 MASKED = "grade,n\nmild,30\nmoderate,20\nsevere,[REDACTED]\n"
 
@@ -44,6 +45,9 @@ def locate(checked):
         ('{"mild": 30, "severe": "[REDACTED]", "total": 31}', "", 2),
         ("day,calls,sent,kept,seen\nMon,900,41,12,53\nTue,870,38,19,57\nWed,911,44,*,45\n", "", 4),
         ("what,n\nmild,30\nmoderate,21\nsevere,--\nTotal,52\nmen,25\nwomen,27\n", "", 4),
+        ("ward,count,mean\na,25,0.0\nb,26,0.03846\n", "", 3),
+        ("ward,n,percent alive\na,25,60.0\nb,26,96.2\n", "", 3),
+        ("count    51.0000\nmean      0.0196\n", "", 2),
         ("grade,n\nmild,30\nsevere,[removed]\nTotal,31\n", "", 3),
     ],
 )
@@ -63,6 +67,14 @@ def test_a_hidden_count_that_can_be_worked_out_is_flagged(text, other, row):
         ("         mean  std\nmild    214.5  8.8\nsevere  231.0  NaN\n", "", False, 3),
         ("    mild moderate   severe \n   214.5    239.5    231.0 \n", "", True, 2),
         ("band\nyoung    224.5\nold      231.0\nName: days, dtype: float64\n", "", True, 3),
+        ("band,sum\nyoung,11225\nold,231\n", "", True, 3),
+        ("grade,count,first\nmild,30,203\n", "", True, 2),
+        ("grade,days\nmild,214.5\nmoderate,239.5\nsevere,\nAll,224.63\n", "", True, 4),
+        ("grade,count,sum\nmild,30,6435\nmoderate,20,4790\nsevere,,\nAll,50,11456\n", "", True, 4),
+        ("what,mild,moderate,severe,All\nsum,6435,4790,*,11456\n", "", True, 2),
+        ("grade,seen\nmild,2020-02-01\nsevere,2020-06-07\n", "", True, 3),
+        ('{"mild": "home", "severe": "hospice"}', "", True, 2),
+        ('{"mild": 0.5, "severe": 0.0}', "", True, 2),
         ("The mean of severe cases is 231.0 days\n", "", True, 1),
     ],
 )
@@ -83,6 +95,7 @@ def test_the_statistic_of_one_person_is_flagged(text, other, has_real, row):
         ("grade,n\nmild,30\nStays lasted between 12 and 340 days,\n", 3),
         ("term,p value\nward,0.25\nshortest and longest stay,12 to 340\n", 3),
         ("[1] 200 249\n", 1),
+        ("Followed until 2020-12-30\n", 1),
         ("249\n", 1),
     ],
 )
@@ -94,6 +107,11 @@ def test_minima_and_maxima_are_flagged(text, row):
     "text",
     [
         MASKED,
+        "ward,n,percent\na,20,20.0\nb,80,80.0\n",
+        "Table 2: Odds with 95% CI\n",
+        "ward,n,treated,pct\na,40,20,20\nb,30,<8,27\n",
+        "We read 51 rows.\n",
+        "days\n(199, 225]    26\n(225, 250]    25\nName: count, dtype: int64\n",
         MASKED + "Total,50\n",
         MASKED + "Total,55\n",
         "grade,mean\nmild,214.5\nmoderate,239.5\n",
@@ -109,6 +127,38 @@ def test_minima_and_maxima_are_flagged(text, row):
 )
 def test_safe_outputs_are_not_flagged(text):
     assert check(text, has_real=True).summarize() == "nothing flagged"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        '[1] "Number of falls: 2"',
+        "Counter({'a': 49, 'b': 2})",
+        "{'a': np.int64(49), 'b': np.int64(2)}",
+        "[('a', 49), ('b', 2)]",
+        '{"a":49,"b":2}',
+        "(2, 14)",
+        "Dropped 2 rows without a ward",
+    ],
+)
+def test_a_count_is_found_within_printed_notation(line):
+    assert locate(check(f"\n{line}\n")) == {("small-count", 2)}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Only 2 fell twice\nRows: 51\n",
+        "After 2 exclusions: 49\n",
+        "51 patients of whom 2 fell\n",
+        "<td>2</td>\n",
+        '{"note": "2 fell", "n": 51}',
+        "band,days\nold,40\n",
+        "band,n,mean\nyoung,50,224.5\nold,,\nAll,50,224.63\n",
+    ],
+)
+def test_a_number_that_no_check_accounts_for_is_not_passed(text):
+    assert check(text, has_real=True).not_checked
 
 
 def test_what_could_not_be_compared_is_said():

@@ -114,6 +114,16 @@ def test_a_refusal_stops_a_release_that_checkers_have_already_signed(make_scene)
     assert scene.owner("request", "release", INTERNAL, "--despite-refusal", TABLE).code == 0
 
 
+def test_refusing_a_draft_keeps_the_reasons_that_it_already_has(make_scene):
+    scene = make_scene(threshold=2)
+    release = ("request", "release", scene.held.id, "stdout", "--out", "a.zip")
+    assert "not among the files" in scene.owner(*release, "--despite-refusal", "stdot").err
+    assert "character 6 is NO-BREAK SPACE" in scene.owner(*release, "--refuse", f"{TABLE}=Round\xa0it.").err
+    scene.owner(*release, "--refuse", f"{TABLE}=Round it.")
+    scene.owner("request", "refuse", INTERNAL, "Print less.", "--file", "stdout", "--out", "b.zip")
+    assert open_answer(Path("b.zip")).decision.refused == {TABLE: "Round it.", "stdout": "Print less."}
+
+
 def test_a_refusal_shows_no_name_that_depends_on_the_data(make_scene):
     scene = make_scene()
     for name in ("patient-17.txt", "log"):

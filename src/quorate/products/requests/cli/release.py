@@ -142,6 +142,8 @@ def refuse(
     own = [own.signed.digest for own in list_published() if own.signed.digest in request.request.descriptions]
     if not own:
         raise errors.UnknownData("the request is for no description that you have published", field="request")
+    if draft and refused:
+        refused = draft.decision.refused | refused
     decision = answers.write_refusal(request, own[0], refused or reason, out)
     return _print_decision(decision, {}, refused, output)
 

@@ -6,10 +6,10 @@ from quorate.products.requests.rules.description import ReleaseRules
 
 MEANINGS = {
     "small-group": "A statistic of one person is that person's value, and a few people can work out each other's. "
-    "Ask the analyst to merge or leave out the group.",
+    "Ask the analyst to merge or leave out the group, also from totals.",
     "revealed": "A masked count can be worked out from totals, percentages or another output. "
     "Ask the analyst to round all counts, and to compute totals and percentages from the rounded counts.",
-    "extreme": "A minimum or maximum is usually one person's value. Ask the analyst for quartiles instead.",
+    "extreme": "A minimum or maximum is usually one person's value. Ask the analyst for quartiles, with the count.",
 }
 """Why each flag about statistics matters, and how the analyst can correct the output."""
 

@@ -58,6 +58,16 @@ def split_grid(rows: Iterable[tuple[int, Sequence[str]]]) -> Iterator[Lines]:
     yield _label_cells(block)
 
 
+def unwrap_literals(line: str) -> str:
+    """Return a line without the notation that R, Python and JSON print around strings, numbers and pairs."""
+    if re.match(r' *+\[\d++\] ++"', line):
+        return line.replace('"', " ")
+    line = re.sub(r"\bnp\.\w++\(([^()]*+)\)", r"\1", line)
+    if re.search(r"""[({](?:'[^']*+'|"[^"]*+")[:,]|\(\{""", line):
+        return re.sub(r"""(?<=['"]):|,|(?<=[\d}\]])\)|\((?=['"])""", "  ", line)
+    return re.sub(r"^\((\d++)(?=, ?\d*+\)$)", r"(\1 rows", line)  # This is the shape of a data frame.
+
+
 def split_printed(lines: Iterable[tuple[int, str]]) -> Iterator[Lines]:
     """Yield the tables of printed text, in which the cells of a column end at the same position."""
     block: list[list[Cell]] = []

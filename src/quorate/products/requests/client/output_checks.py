@@ -14,8 +14,9 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from quorate.products.requests.client.notebooks import Notebook, read_notebook
-from quorate.products.requests.client.output_cells import Cell, Lines, split_grid, split_printed
+from quorate.products.requests.client.output_cells import Cell, Lines, split_grid, split_printed, unwrap_literals
 from quorate.products.requests.client.output_tables import Budget, Finding, OutOfSteps, OutputTable
+from quorate.products.requests.client.output_texts import check_texts
 from quorate.products.requests.client.personal_statistics import find_extremes, find_small_groups
 from quorate.products.requests.client.real_tables import RealTable
 from quorate.products.requests.client.revealed_counts import find_revealed
@@ -134,6 +135,7 @@ def check_outputs(
             find_extremes(tables, real or (), rules.small_count_max, budget),
             find_small_groups(tables, everything, real, rules.small_count_max, budget),
             find_revealed(tables, everything, rules.small_count_max, budget),
+            check_texts(tables, real or (), rules.small_count_max, budget),
         )
         checks[name] = _add_findings(checks[name], findings)
         steps_left -= budget.spent
@@ -155,6 +157,8 @@ def _add_findings(check: OutputCheck, findings: Iterable[Finding]) -> OutputChec
     flags: dict[str, dict[Cell, Flag]] = {}
     try:
         for rule, cell, message in findings:
+            if rule == "small-group" and cell in flags.get("extreme", ()):
+                continue
             if rule == "unchecked":
                 check = _add_gap(check, message)
             elif len(flags.setdefault(rule, {})) < FLAGS_MAX:
@@ -302,7 +306,7 @@ def _parse_lines(text: str) -> _Parsed:
     lines = text.replace("\r\n", "\n").removesuffix("\n").split("\n") if text else []
     grids: dict[str, list[tuple[int, list[str]]]] = {"\t": [], ",": [], "|": []}
     printed = []
-    for row, line in enumerate(lines, 1):
+    for row, line in enumerate(map(unwrap_literals, lines), 1):
         unquoted = re.sub(r'"[^"]*+"|(?<=\d),(?=\d{3}\b)', "", line)
         separator = "\t" if "\t" in line else "," if "," in unquoted and not re.search(r", |  ", unquoted) else ""
         if line.startswith("|") and line.endswith("|") and line.count("|") > 2:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import unicodedata
 from collections.abc import Mapping, Sequence
 
 from quorate.errors import InvalidField
@@ -37,6 +38,10 @@ def build_notes(texts: Mapping[str, str], asked: Sequence[str], field: str) -> t
 
 def require_line(text: str, subject: str, field: str) -> None:
     """Raise InvalidField unless `text` is one line that is neither empty nor too long."""
-    if not text.strip() or len(text) > NOTE_CHARACTERS_MAX or not text.isprintable():
+    if odd := next((character for character in text if not character.isprintable()), ""):
+        name = unicodedata.name(odd, f"U+{ord(odd):04X}")
+        said = f"{subject} must be one line of plain text, but character {text.index(odd) + 1} is {name}"
+        raise InvalidField(said, field=field, fix="remove that character, or replace it with an ordinary space")
+    if not text.strip() or len(text) > NOTE_CHARACTERS_MAX:
         limit = f"1 to {NOTE_CHARACTERS_MAX:,} characters"
         raise InvalidField(f"{subject} must be one line of plain text", field=field, limit=limit, fix="reword it")

@@ -147,6 +147,12 @@ class OutputTable:
         return masks
 
     @cached_property
+    def name(self) -> str:
+        """The name that pandas prints below a series, if there is one."""
+        found = (re.match(r"Name: ([^,]*+),", cell.text) for line in self.lines[-1:] for cell in line)
+        return next((name[1] for name in found if name), "")
+
+    @cached_property
     def words(self) -> set[str]:
         """All words of the table."""
         texts = {text for line in self.lines for cell in line for text in (cell.text, cell.heading)}

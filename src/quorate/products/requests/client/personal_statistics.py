@@ -31,6 +31,7 @@ _MODEL = re.compile(r"\b(coef\w*|estimate|beta|hr|or|rr|odds|ratio|[lu]?ci|p|pr|
 _SPREAD = re.compile(r"\b(sd|std|stdev|stddev|deviation|var|variance|se|sem)\b")
 _NO_SPREAD = r"(?:<?na>?|nan|null|\.|0(?:\.0+)?)"
 _WITHOUT_SPREAD = re.compile(rf"-?[\d.,]++ *+(?:\( *+(?:sd )?{_NO_SPREAD}\)|± ?{_NO_SPREAD})", re.I)
+_ROUNDING_MAX = 10
 _Labels = tuple[str, ...]
 _Size = Literal["small", "large", "unknown"]
 _LONE = "this average has no spread, so it seems to be the value of one person or of everyone in its group"
@@ -171,7 +172,9 @@ def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels
         wider = (labels for size in range(1, len(row.labels)) for labels in combinations(row.labels, size))
         is_row_small = row.labels in small or (not has_size and not small.isdisjoint(wider))
         for before, cell in zip([None, *row.cells], row.cells, strict=False):
-            is_count = cell in table.counts and (_is_called_count(cell) or not any(table.counts[cell]))
+            # JSON has no columns that would show whether 0.0 is a count.
+            is_float = isinstance(cell.key, str) and "." in cell.text
+            is_count = cell in table.counts and (_is_called_count(cell) or not (any(table.counts[cell]) or is_float))
             if is_count or cell.row in flagged or not (is_numeric(cell.text) and read_numbers(cell.text)):
                 continue
             heading = (normalize_label(cell.heading),)
@@ -180,12 +183,28 @@ def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels
             is_sized = (
                 has_size or cell.key in sized or heading in large or re.search(r"\bn ?=", heading[0] + " " + cell.text)
             )
-            yield _Statistic(cell, row.labels, "small" if is_small else "large" if is_sized else "unknown")
-    for cell in (cell for line in table.lines for cell in line if not is_numeric(cell.text) and not cell.heading):
-        # A sentence such as "severe: mean=41.5 days" has its labels and its number in one cell.
-        words = split_words(cell.text[:CELL_CHARS_MAX])
-        if cell.row and AVERAGE_WORDS.search(words) and cell not in table.counts and read_numbers(cell.text):
+            is_large = is_sized and heading[0] not in ("first", "last")
+            yield _Statistic(cell, row.labels, "small" if is_small else "large" if is_large else "unknown")
+    for cell in (cell for line in table.lines for cell in line if is_stated_average(cell)):
+        if cell.row and cell not in table.counts and read_numbers(cell.text):
+            words = split_words(cell.text[:CELL_CHARS_MAX])
             yield _Statistic(cell, tuple(filter(str.isalpha, words.split())), "unknown")
+
+
+def is_stated_average(cell: Cell) -> bool:
+    """Return whether a cell is a sentence such as "severe: mean=41.5 days", which has both labels and a number."""
+    words = split_words(cell.text[:CELL_CHARS_MAX])
+    return not (is_numeric(cell.text) or cell.heading) and bool(AVERAGE_WORDS.search(words))
+
+
+def is_measure(table: OutputTable, cell: Cell, real: Sequence[RealTable]) -> bool:
+    """Return whether a seeming count exceeds the number of real rows, or has the name of a real numeric column."""
+    if not real or cell not in table.counts or _is_called_count(cell):
+        return False
+    name = split_words(cell.heading or table.name or cell.label)
+    return all(table.counts[cell][0] > source.length + _ROUNDING_MAX for source in real) or any(
+        name in source.measures for source in real
+    )
 
 
 def _is_called_count(cell: Cell) -> bool:
@@ -258,8 +277,8 @@ def _judge_statistic(
             if group or shown != "small":
                 is_large |= any(found > few for found in sizes) or size == number.value > few
     words = split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}")
-    is_average = bool(AVERAGE_WORDS.search(words))
-    is_statistic = is_average or not ((cell in table.counts and "." not in cell.text) or _MODEL.search(words))
+    is_value = bool(AVERAGE_WORDS.search(words)) or is_measure(table, cell, real or ())
+    is_statistic = is_value or not ((cell in table.counts and "." not in cell.text) or _MODEL.search(words))
     if is_named_small or (is_small and not is_large):
         yield Finding("small-group", cell, f"this group has at most {few} values in the real table")
     elif shown == "small" and not is_large:
@@ -271,7 +290,7 @@ def _judge_statistic(
             counts
             for source in real or ()
             for name, counts in source.frequencies.items()
-            if is_average or set(split_words(name).split()) <= (set(words.split()) if cell.heading else table.words)
+            if is_value or set(split_words(name).split()) <= (set(words.split()) if cell.heading else table.words)
         )
         if number.value not in (0, 1) and any(counts[number.value] for counts in named):
             yield Finding("small-group", cell, "this statistic has no count, and equals a person's real value")

@@ -41,11 +41,15 @@ class Summary(NamedTuple):
 
 
 class RealTable:
-    """A real table, indexed by the values that can name a group. `frequencies` counts each numeric column's values."""
+    """A real table, indexed by the values that can name a group.
+
+    `frequencies` counts each numeric column's values, and `end_dates` the rows with an earliest or latest date.
+    """
 
     def __init__(self, table: TableForm, cells: Cells) -> None:
         self.frequencies: dict[str, Counter[float]] = {}
-        self._length = len(cells[0])
+        self.end_dates: dict[str, int] = {}
+        self.length = len(cells[0])
         self._numbers: list[list[float | None]] = []
         self._rows: dict[str, dict[str, list[int]]] = {}
         self._summaries: dict[Group, tuple[int, list[Summary]]] = {}
@@ -56,6 +60,10 @@ class RealTable:
                 self._numbers.append(list(map(finite.get, texts)))
                 if finite:
                     self.frequencies[column.name] = Counter(finite[text] for text in texts if text in finite)
+            elif column.type == "date":
+                dates = {text: date for text, date in parse_values(texts, column, table.layout).items() if date}
+                for end in (choose(dates, key=dates.__getitem__) for choose in (min, max) if dates):
+                    self.end_dates |= dict.fromkeys((end, str(dates[end])[:10]), texts.count(end))
             if len(distinct := set(texts)) <= _CATEGORIES_MAX:
                 rows = {
                     text: self._rows.setdefault(normalize_label(text), {}).setdefault(column.name, [])
@@ -63,6 +71,8 @@ class RealTable:
                 }
                 for row, text in enumerate(texts):
                     rows[text].append(row)
+        # The sum of a column of zeros and ones is a count.
+        self.measures = {split_words(name) for name, values in self.frequencies.items() if values.keys() - {0, 1}}
         self.bounds = {name: (min(values), max(values)) for name, values in self.frequencies.items()}
 
     def find_groups(self, labels: Sequence[str], words: set[str], budget: Budget) -> Iterator[tuple[Group, bool]]:
@@ -89,7 +99,7 @@ class RealTable:
         if group not in self._summaries:
             selections = [self._rows[label][name] for name, label in group]
             budget.spend(sum(map(len, selections)) // _CELLS_PER_STEP)
-            rows = set(selections[0]).intersection(*selections[1:]) if group else range(self._length)
+            rows = set(selections[0]).intersection(*selections[1:]) if group else range(self.length)
             budget.spend((20 + len(rows) // _CELLS_PER_STEP) * (1 + len(self._numbers) * bool(rows)))
             columns = ([value for row in rows if (value := column[row]) is not None] for column in self._numbers)
             self._summaries[group] = len(rows), [_summarize(values) for values in columns if values]

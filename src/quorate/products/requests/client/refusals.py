@@ -60,6 +60,9 @@ def find_draft_refusals(record: Sequence[Entry], draft: OpenedAnswer) -> dict[st
 def require_consistent(record: Sequence[Entry], draft: OpenedAnswer, despite_refusal: Collection[str]) -> None:
     """Raise PolicyRefused if a new decision refuses what was released, or releases what was refused."""
     decision = draft.decision
+    if unknown := sorted(set(despite_refusal) - {file.name for file in decision.files}):
+        said = printable(f"--despite-refusal names {some(unknown)}, which is not among the files to release")
+        raise PolicyRefused(said, field="file", fix="correct the name, or omit the option")
     released = list_released(record, draft.request.sha256)
     if gone := sorted(released & decision.refused.keys()):
         said = f"you have already released {some(gone)}, and a refusal would not take that back"

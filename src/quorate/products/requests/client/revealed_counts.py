@@ -12,8 +12,10 @@ from typing import NamedTuple
 from quorate.products.requests.client.output_cells import Cell, is_hidden, split_words
 from quorate.products.requests.client.output_tables import Budget, Finding, Number, OutputTable, Row, read_numbers
 
-_TOTAL = re.compile(r"\b(totals?|subtotal|all|overall|sum)\b|^n$")
+TOTAL = re.compile(r"\b(totals?|subtotal|all|overall|sum)\b|^n$")
 _STATED_TOTAL = re.compile(r"\bn ?= ?(\d[\d,]{0,18})", re.I)
+_SIZE = re.compile(r"n|count|size|total|denominator|patients")
+_SHARE = re.compile(r"(%|\bperc|\bpct)|\b(?:mean|rate|share|prop|proportion|fraction|prevalence)\b")
 _RUN_MAX = 25
 _Column = Sequence[tuple[Row, Cell]]
 _Factors = dict[int | str, Number]
@@ -47,6 +49,8 @@ def find_revealed(
             yield from _subtract(table, one, known[one.name], few, budget)
         for column in table.columns:
             yield from _find_by_example(table, column, few, budget)
+        yield from _find_by_share(table, [[(cell.heading, cell) for cell in row.cells] for row in table.rows], few)
+        yield from _find_by_share(table, [[(cell.label, cell) for _, cell in one] for one in table.columns], few)
         for other in everything:
             budget.spend(1)
             if other is not table and table.counts and other.counts:
@@ -81,11 +85,11 @@ def _list_series(table: OutputTable, budget: Budget) -> Iterator[_Series]:
 
 def _build_series(table: OutputTable, name: tuple[str, ...], cells: Sequence[tuple[str, Cell]]) -> _Series:
     series = _Series(name, [], {})
-    named = {cell for title, cell in cells if cell in table.counts and _TOTAL.search(split_words(title))}
+    named = {cell for title, cell in cells if cell in table.counts and TOTAL.search(split_words(title))}
     largest = max((table.counts[cell][0] for _, cell in cells if cell in table.counts and cell not in named), default=0)
     for title, cell in cells:
         # A name such as "total cholesterol" is not enough to make a total.
-        if cell in named and (table.counts[cell][0] > largest or _TOTAL.fullmatch(split_words(title))):
+        if cell in named and (table.counts[cell][0] > largest or TOTAL.fullmatch(split_words(title))):
             series.totals[table.counts[cell][0]] = cell
         elif cell in table.counts or is_hidden(cell.text):
             series.parts.append(cell)
@@ -141,11 +145,10 @@ def _find_by_example(table: OutputTable, column: _Column, few: int, budget: Budg
             continue
         examples = [(table.counts[one][0], _list_factors(other, one, budget)) for other, one in near[:4]]
         own = _list_factors(row, cell, budget)
-        if _is_small_remainder(own, examples, few, budget):
+        percentages = _list_percentages(row)
+        if _is_small_remainder({key: own[key] for key in own if key not in percentages}, examples, few, budget):
             yield Finding("revealed", cell, "a total in its row, minus its other parts, gives this count")
-        shares = [
-            key for key, number in own.items() if number.error < 0.5 or key in (cell.key, *_list_percentages(row))
-        ]
+        shares = [key for key, number in own.items() if number.error < 0.5 or key in (cell.key, *percentages)]
         for share, base in product(shares, [None, *own]):
             budget.spend(10)
             scales = [
@@ -160,6 +163,33 @@ def _find_by_example(table: OutputTable, column: _Column, few: int, budget: Budg
                 break
         if cell in table.masks:
             yield from _subtract_from_base(table, column, cell, few, budget)
+
+
+def _find_by_share(table: OutputTable, groups: Sequence[Sequence[tuple[str, Cell]]], few: int) -> Iterator[Finding]:
+    """Yield the shares that, multiplied by the size of their group, give a small count or leave one."""
+    products: dict[str, list[tuple[Cell, int, Number]]] = {}
+    for group in groups:
+        sizes = [
+            table.counts[cell][0] for name, cell in group if cell in table.counts and _SIZE.fullmatch(split_words(name))
+        ]
+        for name, cell in group if len(sizes) == 1 and sizes[0] > few else ():
+            if (kind := _SHARE.search(cell.text[-1:] + " " + split_words(name))) and (
+                shares := read_numbers(cell.text)
+            ):
+                scale = sizes[0] / (100 if kind[1] else 1)
+                count = Number(shares[0].value * scale, shares[0].error * scale if shares[0].value else 0)
+                if 0 <= count.value <= sizes[0]:
+                    products.setdefault(name, []).append((cell, sizes[0], count))
+    for name, found in products.items():
+        # Shares that are proportional to the sizes are those of the groups among all people.
+        lowest = max((count.value - count.error) / size**2 for _, size, count in found)
+        is_of_all = len(found) > 1 and all(lowest <= (count.value + count.error) / size**2 for _, size, count in found)
+        is_of_all = is_of_all and not re.search("mean|rate", name, re.I)
+        if not is_of_all and all(count.matches(round(count.value)) for *_, count in found):
+            small = (cell for cell, size, count in found if 1 <= round(min(count.value, size - count.value)) <= few)
+            yield from (
+                Finding("revealed", cell, "this share and its group's size give a small count") for cell in small
+            )
 
 
 def _is_small_remainder(own: _Factors, examples: Sequence[tuple[int, _Factors]], few: int, budget: Budget) -> bool:

@@ -25,10 +25,11 @@ _INTEGER = r"(\d{1,3}(?:,\d{3}){1,5}|\d{1,18}+)"
 _BARE = re.compile(rf"{_INTEGER}(?:\.0++)?\*?")
 _ESTIMATE = re.compile(r"-?\d*+\.\d++ *+[(\[]")
 _BESIDE_SHARE = re.compile(rf"^{_INTEGER}(?:\.0)? *+(?:\[.*?\] *+)?{SHARE}|% *+\({_INTEGER}\)|\[{_INTEGER}\]")
-_STATED = re.compile(
+STATED = re.compile(
     rf"^{_INTEGER} ?/ ?\d[\d.,]*+(?![/\w-])|(?<![\w.,/-]){_INTEGER}(?:/\d\d++(?![/\w-])| (?:out )?of \d)"
     rf"|\b(?:n|count) ?[=:] ?{_INTEGER}(?!\.\d)"
-    rf"|(?<![\w.,<>=≤-]){_INTEGER} (?:patients?|persons?|people|cases?|deaths?|events?|observations?)\b",
+    rf"|(?<![\w.,<>=≤-]){_INTEGER} (?:patients?|persons?|people|cases?|deaths?|events?|observations?"
+    r"|rows?(?! x \d)|records?|participants?)\b",
     re.I,
 )
 
@@ -83,7 +84,7 @@ def _read_counts(cell: Cell, has_counts: bool) -> list[int]:
     """Return the counts in a cell. `has_counts` decides about a bare integer whose row does not say what it is."""
     label = split_words(cell.label)
     heading = split_words(cell.heading)
-    found = list(_STATED.finditer(cell.text))
+    found = list(STATED.finditer(cell.text))
     if bare := _BARE.fullmatch(cell.text):
         is_other = _MEASURE_WORDS.search(label) or (not heading and cell.column == 2 and _KEY_WORDS.search(label))
         is_count = has_counts and (not is_other or COUNT_WORDS.search(heading))

@@ -132,7 +132,7 @@ class _HeldReview:
         if reason := form.text("reason-absent"):
             refused |= dict.fromkeys(_list_absent(held), reason)
         if approved:
-            overruled = _read_overruled(form, names)
+            overruled = approved.keys() & _read_overruled(form, names)
             decision = answers.release_files(held, approved, self.out, refused=refused, despite_refusal=overruled)
             also = f", and refused {', '.join(refused)}" if refused else ""
             return _show_decision(decision, f"You released {', '.join(approved)}{also}")
