@@ -22,33 +22,35 @@ def check_texts(
     """Yield the texts and masks that describe a few people, and the texts with numbers that no check has read."""
     dates = [text for source in real for text, rows in source.end_dates.items() if rows <= few]
     for table in tables:
-        headings = {cell.key: cell.heading for row in table.rows for cell in row.cells if cell.key}
-        columns: dict[int | str, list[tuple[Cell, tuple[str, ...]]]] = {}
-        for line, row in zip(filter(None, table.lines), table.rows, strict=True):
-            budget.spend(len(line) * (2 + len(dates)))
-            for at, cell in enumerate(line):
-                columns.setdefault(cell.key, []).append((cell, row.labels))
-                if (
-                    not cell.row
-                    or is_hidden(cell.text)
-                    or (not cell.heading and cell.text in headings.get(cell.key, ""))
-                ):
-                    continue
-                is_json = isinstance(cell.key, str)
-                is_label = bool(row.cells) and at < len(line) - len(row.cells) and not is_json
-                if any(date in cell.text for date in dates):
-                    yield Finding("extreme", cell, "this is the earliest or latest date of a real column")
-                elif _has_unread_number(cell, is_label=is_label) and not (is_label and row.cells[0].heading):
-                    yield Finding("unchecked", cell, "the numbers and dates within its text, so read them")
-                is_value = cell.label and not (is_label or is_numeric(cell.text))
-                labels = (cell.label, cell.text, *(() if is_json else row.labels))
-                if is_value and 1 <= _count_rows(table, labels, real, budget) <= few:
-                    yield Finding("small-group", cell, f"this describes at most {few} rows of the real table")
-            margins = [cell for cell in line if _is_total(cell.heading)]
-            yield from _find_in_margin(table, [(cell, row.labels) for cell in line[1:]], margins, real, few, budget)
-        for column in columns.values():
-            margins = [cell for cell, labels in column if any(map(_is_total, labels))]
-            yield from _find_in_margin(table, column, margins, real, few, budget)
+        yield from _check_table(table, dates, real, few, budget)
+
+
+def _check_table(
+    table: OutputTable, dates: Sequence[str], real: Sequence[RealTable], few: int, budget: Budget
+) -> Iterator[Finding]:
+    headings = {cell.key: cell.heading for row in table.rows for cell in row.cells if cell.key}
+    columns: dict[int | str, list[tuple[Cell, tuple[str, ...]]]] = {}
+    for line, row in zip(filter(None, table.lines), table.rows, strict=True):
+        budget.spend(len(line) * (2 + len(dates)))
+        for at, cell in enumerate(line):
+            columns.setdefault(cell.key, []).append((cell, row.labels))
+            if not cell.row or is_hidden(cell.text) or (not cell.heading and cell.text in headings.get(cell.key, "")):
+                continue
+            is_json = isinstance(cell.key, str)
+            is_label = bool(row.cells) and at < len(line) - len(row.cells) and not is_json
+            if any(date in cell.text for date in dates):
+                yield Finding("extreme", cell, "this is the earliest or latest date of a real column")
+            elif _has_unread_number(cell, is_label=is_label) and not (is_label and row.cells[0].heading):
+                yield Finding("unchecked", cell, "the numbers and dates within its text, so read them")
+            is_value = cell.label and not (is_label or is_numeric(cell.text))
+            labels = (cell.label, cell.text, *(() if is_json else row.labels))
+            if is_value and 1 <= _count_rows(table, labels, real, budget) <= few:
+                yield Finding("small-group", cell, f"this describes at most {few} rows of the real table")
+        margins = [cell for cell in line if _is_total(cell.heading)]
+        yield from _find_in_margin(table, [(cell, row.labels) for cell in line[1:]], margins, real, few, budget)
+    for column in columns.values():
+        margins = [cell for cell, labels in column if any(map(_is_total, labels))]
+        yield from _find_in_margin(table, column, margins, real, few, budget)
 
 
 def _has_unread_number(cell: Cell, *, is_label: bool) -> bool:

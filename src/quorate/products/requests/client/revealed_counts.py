@@ -173,13 +173,13 @@ def _find_by_share(table: OutputTable, groups: Sequence[Sequence[tuple[str, Cell
             table.counts[cell][0] for name, cell in group if cell in table.counts and _SIZE.fullmatch(split_words(name))
         ]
         for name, cell in group if len(sizes) == 1 and sizes[0] > few else ():
-            if (kind := _SHARE.search(cell.text[-1:] + " " + split_words(name))) and (
-                shares := read_numbers(cell.text)
-            ):
-                scale = sizes[0] / (100 if kind[1] else 1)
-                count = Number(shares[0].value * scale, shares[0].error * scale if shares[0].value else 0)
-                if 0 <= count.value <= sizes[0]:
-                    products.setdefault(name, []).append((cell, sizes[0], count))
+            kind = _SHARE.search(f"{cell.text[-1:]} {split_words(name)}")
+            if not kind or not (shares := read_numbers(cell.text)):
+                continue
+            scale = sizes[0] / (100 if kind[1] else 1)
+            count = Number(shares[0].value * scale, shares[0].error * scale if shares[0].value else 0)
+            if 0 <= count.value <= sizes[0]:
+                products.setdefault(name, []).append((cell, sizes[0], count))
     for name, found in products.items():
         # Shares that are proportional to the sizes are those of the groups among all people.
         lowest = max((count.value - count.error) / size**2 for _, size, count in found)
