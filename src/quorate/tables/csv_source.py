@@ -163,12 +163,10 @@ def split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, s
 def _has_row_names(sample: str, separator: str) -> bool:
     """Return whether each row begins with a quoted name that has no cell in the header, as R writes it.
 
-    A file with commas is excluded if the further comma of each row may be a decimal mark, unless the rows have
-    R's default names.
+    A file with commas is excluded if the further comma of each row may be a decimal mark.
     """
     lines = sample.splitlines()
-    is_numbered = all(line.startswith(f'"{row}",') for row, line in enumerate(lines[1:], 1))
-    if separator == "," and not is_numbered and all(re.search(r"\d,\d", line) for line in lines[1:]):
+    if separator == "," and all(re.search(r"\d,\d", line) for line in lines[1:]):
         return False
     if len(lines) < 3 or not all(line.startswith('"') and line[-1] != separator for line in lines):
         return False

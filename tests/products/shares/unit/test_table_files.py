@@ -86,7 +86,6 @@ def test_a_cell_that_may_mean_another_number_is_neither_read_nor_a_gap(other: st
         'key,v\n"a,\nb",31\n5" disk,14\n',
         "key   v\n a   31\n b   14\n",
         "v,tags\n31,a;b\n14,c;d\n",
-        '"v","w"\n"1",31,1\n"2",14,5\n',
         '"v"\t"w"\n"1"\t31\t1\n"2"\t14\t5\n',
         "key,v\na,31\nb,14\nGesamtergebnis,45\n",
         "key,v\na,31\nb,14\nTotal 2031,45\n",
