@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import ssl
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -29,12 +30,15 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def scripted_server(*replies: tuple) -> Iterator[ThreadingHTTPServer]:
+def scripted_server(*replies: tuple, tls: ssl.SSLContext | None = None) -> Iterator[ThreadingHTTPServer]:
     """Give the replies in their order, and then repeat the last. A path may have its own list in `server.replies`."""
     with ThreadingHTTPServer(("127.0.0.1", 0), _Handler) as server:
         server.replies = {"*": list(replies)}
         server.seen = []
         server.url = f"http://127.0.0.1:{server.server_port}"
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+            server.url = server.url.replace("http", "https")
         threading.Thread(target=server.serve_forever, args=(0.005,), daemon=True).start()
         try:
             yield server

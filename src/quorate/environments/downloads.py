@@ -18,10 +18,12 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote, urlsplit
 
 from quorate.environments.projects.logins import hide_logins, without_login
+from quorate.environments.projects.project import normalised
 from quorate.environments.projects.uv_settings import is_same_index
 from quorate.environments.projects.uv_without_builds import read_project_settings
 from quorate.errors import DISK_FULL_CODES, InvalidField, UserError, WorldError
-from quorate.execute.packages.pip_settings import read_pip_options
+from quorate.execute.packages.pip_settings import CERTIFICATE_FIX, read_pip_options
+from quorate.files.file_formatting import some
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.units import MIB
@@ -58,14 +60,9 @@ def describe_status(address: str, status: int, detail: str = "") -> WorldError:
     return WorldError(what, field="dependencies", fix=fix)
 
 
-def describe_forbidden(index: str, names: str) -> WorldError:
-    """Return the error for one of several indexes, whose status 403 may or may not hide a private package."""
-    what = f"the index at {host_of(index)} responds with status 403 for {names}, which may hide a private package"
-    fix = (
-        "if that index needs a password, put the right one in its URL or in ~/.netrc; "
-        f"if it responds so to names that it lacks, set {IGNORE_VARIABLE}={host_of(index)}"
-    )
-    return WorldError(what, field="dependencies", fix=fix)
+def is_declared_open(index: str) -> bool:
+    """Return whether the user has stated that the status 403 of this index of pip only means "not found"."""
+    return host_of(index) in os.environ.get(IGNORE_VARIABLE, "").replace(",", " ").split()
 
 
 def with_login(address: str, name: str) -> str:
@@ -99,6 +96,7 @@ class Downloads:
         self._indexes = indexes
         self._folder = folder
         self._statuses: dict[str, int] = {}
+        self._front_pages: dict[str, set[str] | None] = {}
 
     def fetch_page(self, address: str) -> tuple[str, bytes]:
         """Fetch a page, and return its final address and its content, which is empty if there is no such page."""
@@ -117,27 +115,59 @@ class Downloads:
             call_with_retries(lambda: send({"Accept": f"{_PAGE_TYPES}, */*;q=0.01"})).close()
 
     def ask_status(self, index: str, name: str) -> int:
-        """Return the status of a package's page, or of the front page if `name` is empty. A known one is reused.
+        """Return the status of a package's page. A known one is reused.
 
         The result is 0 if there is no connection, as behind a proxy that only uv can use.
         """
-        address = f"{index.rstrip('/')}/{name}".rstrip("/") + "/"
+        address = f"{index.rstrip('/')}/{name}/"
         if address not in self._statuses:
             with suppress(WorldError):
                 self.wait_for(address)
         return self._statuses[address]
 
-    def forbids_unknown_names(self, index: str, *, has_served: bool = False) -> bool:
-        """Return whether the status 403 of this index only means that it lacks a package.
-
-        That holds if the user says so, or if the index `has_served` a package or its front page without a password.
-        """
-        if host_of(index) in os.environ.get(IGNORE_VARIABLE, "").replace(",", " ").split():
-            return True
+    def list_ignored_statuses(self, index: str) -> list[int]:
+        """Return the `ignore-error-codes` that uv's settings have for this index."""
         tables = (table for table in self._index_tables if is_same_index(table["url"], index))
-        if any(HTTPStatus.FORBIDDEN in table.get("ignore-error-codes", ()) for table in tables):
-            return True
-        return not self.has_password(index) and (has_served or self.ask_status(index, "") == HTTPStatus.OK)
+        return [status for table in tables for status in table.get("ignore-error-codes", ())]
+
+    def has_uv_table(self, index: str) -> bool:
+        return any(is_same_index(table["url"], index) for table in self._index_tables)
+
+    def is_open(self, index: str) -> bool:
+        """Return whether the user, or a front page at the index's own address, suggests that it needs no password."""
+        return is_declared_open(index) or self._list_front_page(index) is not None
+
+    def require_skippable(self, index: str, names: list[str]) -> None:
+        """Raise WorldError if an index of pip that forbids these names lists one of them, or was sent a password."""
+        if self.has_password(index) and not is_declared_open(index):
+            raise self.describe_forbidden(index, names)
+        if listed := [name for name in names if normalised(name) in (self._list_front_page(index) or ())]:
+            what = f"the index at {host_of(index)} lists {some(listed)}, but refuses access with status 403"
+            raise WorldError(what, field="dependencies", fix="put a password with access in its URL or in ~/.netrc")
+
+    def describe_forbidden(self, index: str, names: list[str], *, is_of_uv: bool = False) -> WorldError:
+        """Return the error for one of several indexes, whose status 403 may or may not hide a private package."""
+        detail = f"status 403 for {some(names) or 'a package'}"
+        if self.has_password(index):
+            return self.describe_status(index, HTTPStatus.FORBIDDEN, detail)
+        what = f"the index at {host_of(index)} responds with {detail}, which may hide a private package"
+        fix = "if that index needs a password, put it in its URL or in ~/.netrc; "
+        fix += "if it responds so to names that it lacks, "
+        if is_of_uv:
+            fix += "give it an index table with `ignore-error-codes = [403]` in uv.toml or pyproject.toml"
+        else:
+            fix += f"set {IGNORE_VARIABLE}={host_of(index)}"
+        return WorldError(what, field="dependencies", fix=fix)
+
+    def describe_status(self, address: str, status: int, detail: str = "") -> WorldError:
+        """Return the error for a status. If the index may have rejected a password, the error names its source."""
+        if status not in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) or not self.has_password(address):
+            return describe_status(address, status, detail)
+        what = f"responds with {detail or 'status 403'}, and may have rejected your password"
+        if status == HTTPStatus.UNAUTHORIZED:
+            what = "needs a password, and rejects yours"
+        fix = f"check the password in {self._name_password_source(address)}, and that its user may read the package"
+        return WorldError(f"the index at {host_of(address)} {what}", field="dependencies", fix=fix)
 
     def fetch_file(self, address: str, name: str, sha256: str) -> Path:
         """Download a file unless it is local or cached, and return its path.
@@ -167,6 +197,32 @@ class Downloads:
         with suppress(ValueError):  # a password with an unescaped `/` looks like a port
             return bool(find_login(index, self._known_indexes))
         return True
+
+    def _name_password_source(self, address: str) -> str:
+        from quorate.execute.packages.connections import find_login  # slow to import
+
+        with suppress(ValueError):
+            login = find_login(address, self._known_indexes)
+            for name, text in sorted(os.environ.items()):
+                if re.fullmatch("(UV_INDEX|POETRY_HTTP_BASIC)_.+_PASSWORD", name) and login.endswith(f":{text}"):
+                    return name
+                if re.match("(UV|PIP)_.*INDEX", name) and f"//{login}@{host_of(address)}" in unquote(text):
+                    return name
+            if login == find_login(without_login(address), ()):
+                return os.environ.get("NETRC", "~/.netrc")
+        return "the index's URL"
+
+    def _list_front_page(self, index: str) -> set[str] | None:
+        """Return the names on the front page of an index, or None if that page is refused or redirects elsewhere."""
+        if index not in self._front_pages:
+            names = None
+            with suppress(WorldError):
+                final, content = self.fetch_page(address := f"{index.rstrip('/')}/")
+                if self._statuses[address] == HTTPStatus.OK and is_same_index(final, index):
+                    found = re.findall(rb'(?i)>\s*([\w.-]+)/?\s*</a|"name"\s*:\s*"([\w.-]+)"', content)
+                    names = {normalised(b"".join(groups).decode()) for groups in found}
+            self._front_pages[index] = names
+        return self._front_pages[index]
 
     def _download(self, address: str, path: Path) -> None:
         from quorate.execute.packages.transfers import write_file  # slow to import
@@ -201,7 +257,7 @@ class Downloads:
         except StatusError as fault:
             self._statuses[address] = fault.status
             if fault.status not in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE):
-                raise describe_status(address, fault.status, fault.detail) from None
+                raise self.describe_status(address, fault.status, fault.detail) from None
         except (OSError, HTTPException, ValueError, EOFError, zlib.error) as fault:
             self._statuses[address] = 0
             raise _describe_failure(fault) from None
@@ -229,7 +285,7 @@ def _describe_failure(fault: Exception) -> WorldError:
     from quorate.execute.packages import index, pip  # slow to import
 
     cause = index.name_cause(fault)
-    fix = "set SSL_CERT_FILE to a file with the issuer's certificate" if cause == pip.NOT_TRUSTED else INDEX_FIX
+    fix = CERTIFICATE_FIX if cause == pip.NOT_TRUSTED else INDEX_FIX
     if getattr(fault, "errno", 0) in DISK_FULL_CODES or getattr(fault, "filename", None):
         cause = "the download cannot be stored"
         fix = f"check the free space and the permissions of {cache_folder()}"

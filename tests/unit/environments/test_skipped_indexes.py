@@ -14,6 +14,7 @@ from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages import retries
 
 pytestmark = pytest.mark.slow
+of_pip = pytest.mark.parametrize("lock", ["requirements", "variable"], indirect=True)
 
 
 @pytest.fixture
@@ -56,12 +57,69 @@ def has_public(locked: Locked) -> bool:
     return locked.wheels == ["rates 1"] or locked.files["rates.py"] == b""
 
 
+@pytest.mark.parametrize("place", ["pyproject.toml", "uv.toml", "user/uv/uv.toml", "UV_INDEX", "UV_EXTRA_INDEX_URL"])
+def test_an_index_of_uv_is_skipped_only_with_ignore_error_codes(extra, place):
+    extra.replies["/"] = [reply(200)]
+    extra.setenv("QUORATE_IGNORE_403", extra.url.removeprefix("http://"))
+    extra.setenv("XDG_CONFIG_HOME", str(Path("user").absolute()))
+    Path("user/uv").mkdir(parents=True)
+    table = f'[[{"tool.uv." * (place == "pyproject.toml")}index]]\nurl = "{extra.url}"\n'
+    if place.startswith("UV_"):
+        extra.setenv(place, extra.url)
+        place = "uv.toml"
+    else:
+        Path(place).write_text(table)
+    for line in ("rates", "rates==1"):
+        Path("requirements.txt").write_text(line)
+        with pytest.raises(WorldError, match=r"403 for rates.*ignore-error-codes"):
+            Locked("import rates")
+    for status, line in ((403, "rates"), (401, "rates==1")):
+        extra.replies["*"] = [reply(status)]
+        Path("requirements.txt").write_text(line)
+        Path(place).write_text(f"{table}ignore-error-codes = [{status}]")
+        assert has_public(Locked("import rates"))
+
+
+def test_a_front_page_that_lists_the_name_or_redirects_proves_nothing(extra, lock):
+    extra.replies["/"] = [reply(200, b'<a href="rates/">Rates</a>')]
+    for line in ("rates", "rates==1"):
+        with pytest.raises(WorldError, match="status 403"):
+            lock(line)
+    extra.replies |= {"/": [reply(302, Location="/login")], "/login": [reply(200)]}
+    with pytest.raises(WorldError, match="403 for rates"):
+        lock("rates")
+
+
+def test_the_default_index_may_be_blocked(extra, lock):
+    publish_private(extra)
+    with scripted_server(reply(403)) as blocked:
+        extra.setenv("PIP_INDEX_URL", blocked.url)
+        for line in ("rates", "rates==1"):
+            assert lock(line).files["rates.py"] == b"ours"
+
+
+@pytest.mark.parametrize("lock", ["pyproject"], indirect=True)
+def test_the_source_of_a_rejected_password_is_named(extra, lock):
+    Path("logins").write_text("machine 127.0.0.1 login me password old")
+    extra.setenv("NETRC", str(Path("logins").absolute()))
+    with pytest.raises(WorldError, match=r"rejected your password.*logins"):
+        lock("rates==1")
+    extra.setenv("UV_INDEX_CORP_USERNAME", "me")
+    extra.setenv("UV_INDEX_CORP_PASSWORD", "wrong")
+    with pytest.raises(WorldError, match=r"rejected your password.*UV_INDEX_CORP_PASSWORD"):
+        lock("rates")
+
+
+@of_pip
 def test_an_open_index_may_refuse_the_names_that_it_lacks(extra, lock):
     extra.replies["/"] = [reply(200)]
-    for line in ("rates", "rates==1"):
+    for line in ("rates", "rates==1", "rates==1"):
         locked = lock(line)
         assert has_public(locked)
-        assert (locked.warnings, locked.result.private) == ("", ())
+        assert "403 for rates" in locked.warnings
+        assert not locked.result.private
+    extra.setenv(*locked.warnings.split()[-1].split("="))
+    assert "is skipped for rates" in lock("rates==1").warnings
     extra.seen.clear()
     lock("rates==1")
     assert not extra.seen
@@ -69,6 +127,7 @@ def test_an_open_index_may_refuse_the_names_that_it_lacks(extra, lock):
         lock("rates>1")
 
 
+@of_pip
 def test_an_index_that_refuses_everything_is_skipped_only_for_a_pin_and_with_a_warning(extra, lock):
     with pytest.raises(WorldError, match="403 for rates"):
         lock("rates")
@@ -77,12 +136,14 @@ def test_an_index_that_refuses_everything_is_skipped_only_for_a_pin_and_with_a_w
     assert lock("rates==1").files["rates.py"] == b"ours"
 
 
+@of_pip
 def test_only_the_user_can_allow_a_refusal_after_a_password(extra, lock):
     extra.replies["/"] = [reply(200)]
     for line in ("rates", "rates==1"):
         with pytest.raises(WorldError, match="403 for rates") as stop:
             lock(line, "me:wrong@")
-    extra.setenv(*stop.value.fix.split()[-1].split("="))
+        assert "IGNORE" not in stop.value.fix
+    extra.setenv("QUORATE_IGNORE_403", extra.url.removeprefix("http://"))
     assert has_public(lock("rates==1", "me:wrong@"))
 
 

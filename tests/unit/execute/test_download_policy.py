@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
+import subprocess
 from types import SimpleNamespace
 
 import pytest
@@ -12,6 +14,7 @@ from tests.support.scripted_server import reply, scripted_server
 from quorate.client.drafting.http_fetch import fetch
 from quorate.environments.conda import channel
 from quorate.environments.downloads import Downloads
+from quorate.environments.wheels.uv import Uv, UvQuestion
 from quorate.errors import QuorateError, WorldError
 from quorate.execute.functions.catalogue import PublishedFile, hub
 from quorate.execute.packages import conda, index, retries
@@ -20,6 +23,7 @@ from quorate.execute.packages.connections import find_login
 pytestmark = pytest.mark.slow
 WHEEL, CONTENT = built("one")
 HALF = reply(200, b"abc", Content_Length=6, ETag='"1"')
+of_hub = pytest.mark.parametrize("count_bytes", ["hub-lookup", "hub-file"], indirect=True)
 REST = reply(206, b"def", Content_Range="bytes 3-5/6", ETag='"1"')
 
 
@@ -159,3 +163,64 @@ def test_a_range_in_no_proxy_is_reached_directly_and_without_the_password_of_the
         monkeypatch.setenv("no_proxy", "127.0.0.0/8")
         assert download(f"http://localhost:{proxy.server_port}") == b"direct"
     assert [headers["Proxy-Authorization"] for _, headers in proxy.seen + server.seen] == ["Basic YTpi", None]
+
+
+def test_a_channel_may_forbid_the_formats_that_it_lacks():
+    with scripted_server(reply(403)) as server, pytest.MonkeyPatch.context() as patch:
+        patch.setenv(conda.MIRROR_VARIABLE, f"{server.url}/forge")
+        with pytest.raises(WorldError, match="403"):
+            channel.CondaForge(print).builds_of("one")
+        for subdir in ("noarch", "linux-64"):
+            server.replies[f"/forge/{subdir}/repodata.json"] = [reply(200, b'{"packages": {}}')]
+        assert channel.CondaForge(print).builds_of("one") == []
+        assert channel.CondaForge(print).solve(["one"], [], []) is None
+
+
+@of_hub
+def test_an_incompatible_mirror_of_the_hub_is_reported(count_bytes):
+    without_size = (200, b"", {"ETag": '"a"', "X_Repo_Commit": "1" * 40})
+    with scripted_server(reply(200)) as other:
+        for response in (reply(200, ETag='"a"'), without_size, reply(308, Location=other.url)):
+            with scripted_server(response) as server, pytest.raises(WorldError, match=r"compatible mirror.*--from"):
+                count_bytes(server.url)
+
+
+@pytest.fixture
+def company_url(tmp_path):
+    """A server whose authority, in ca.pem, states no key usage. other.pem has an unrelated authority."""
+    leaf = "-CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    for name, options in (("ca", ""), ("other", ""), ("leaf", leaf)):
+        command = f"openssl req -x509 -newkey ed25519 -nodes -subj /CN={name} -keyout {name}.key -out {name}.pem"
+        subprocess.run([*command.split(), *options.split()], cwd=tmp_path, check=True, capture_output=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "leaf.pem", tmp_path / "leaf.key")
+    with scripted_server(reply(200), tls=tls) as server:
+        yield server.url
+
+
+@pytest.mark.parametrize("variable", ["PIP_CERT", "REQUESTS_CA_BUNDLE", "SSL_CERT_FILE"])
+def test_any_of_the_variables_may_name_the_authority(company_url, tmp_path, variable):
+    question = UvQuestion(["one"], [], [], {}, [f"--default-index={company_url}"])
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("UV_HTTP_RETRIES", "0")
+        for name in ("PIP_CERT", "SSL_CERT_FILE"):
+            patch.setenv(name, str(tmp_path / "other.pem"))
+        with pytest.raises(WorldError, match="set SSL_CERT_FILE"):
+            Uv(None).answer(question)
+        patch.setenv(variable, str(tmp_path / "ca.pem"))
+        assert "one" in Uv(None).answer(question).refusal
+        assert Uv(None).downloads([]).ask_status(company_url, "one") == 200
+
+
+@of_hub
+def test_an_unknown_authority_of_the_hub_gets_advice(company_url, count_bytes):
+    with pytest.raises(WorldError, match="set SSL_CERT_FILE"):
+        count_bytes(company_url)
+
+
+def test_an_unknown_authority_of_a_channel_gets_advice(company_url):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(channel, "RETRIES", 0)
+        patch.setenv(conda.MIRROR_VARIABLE, f"{company_url}/forge")
+        with pytest.raises(WorldError, match="set SSL_CERT_FILE"):
+            channel.CondaForge(print).builds_of("one")

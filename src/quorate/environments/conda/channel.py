@@ -27,6 +27,7 @@ from quorate.environments.conda.requirement import PYTHON, R_BASE
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.conda import MIRROR_VARIABLE, download
 from quorate.execute.packages.connections import connection_settings, open_address
+from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.execute.packages.retries import StatusError, call_with_retries
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
@@ -89,7 +90,8 @@ class CondaForge:
         self._slow_at: float | None = time.monotonic() + SLOW_S
         self._builds: dict[str, list[Build]] = {}
         mirror, client = _connect_to(os.environ.get(MIRROR_VARIABLE, ""))
-        self._gateway = rattler.Gateway(cache_dir=_make_private_cache(), client=client)
+        self._make_gateway = partial(rattler.Gateway, cache_dir=_make_private_cache(), client=client)
+        self._gateway = self._make_gateway()
         try:
             self._channel = rattler.Channel(mirror or "conda-forge")
         except exceptions.InvalidChannelError as fault:
@@ -101,9 +103,7 @@ class CondaForge:
         if not missing:
             return
         # A channel can refer to other channels. They are never followed.
-        query = partial(
-            self._gateway.query, [self._channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled"
-        )
+        query = partial(self._query, [self._channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled")
         builds = [Build(record) for records in self._wait_for(query) for record in records]
         self._builds |= {name: [] for name in missing}
         for build in sorted(builds, key=lambda build: (build.order, build.time_s)):
@@ -120,7 +120,7 @@ class CondaForge:
         A build may exist in both formats of archives.
         """
         query = partial(
-            self._gateway.query,
+            self._query,
             [self._channel],
             _SUBDIRS,
             [spec],
@@ -145,7 +145,6 @@ class CondaForge:
             rattler.solve,
             [self._channel],
             [_parse_spec(spec) for spec in specs],
-            gateway=self._gateway,
             platforms=_SUBDIRS,
             pinned_packages=[_without_dependencies(build) for build in fixed],
             virtual_packages=machine,
@@ -154,7 +153,7 @@ class CondaForge:
             channel_relations="disabled",
         )
         try:
-            records = self._wait_for(solving)
+            records = self._wait_for(lambda: solving(gateway=self._gateway))
         except exceptions.SolverError as fault:
             if "cancelled" in str(fault).lower()[:80]:
                 what = f"the search for matching versions of the conda packages timed out after {SOLVE_S} s"
@@ -182,6 +181,10 @@ class CondaForge:
             raise WorldError(what, field="dependencies", fix="try again")
         return CondaPackage(package.subdir, package.file_name, hashlib.sha256(content).digest(), len(content))
 
+    async def _query(self, *arguments: Any, **options: Any) -> Any:
+        """Query the current gateway, which `_wait_for` may replace between two tries."""
+        return await self._gateway.query(*arguments, **options)
+
     def _wait_for(self, work: Callable[[], Coroutine[Any, Any, _Result]], *, may_repeat: bool = True) -> _Result:
         thread = ThreadPoolExecutor(1)  # this thread may run an event loop already
         try:
@@ -193,6 +196,10 @@ class CondaForge:
         except (exceptions.GatewayError, exceptions.FetchRepoDataError, OSError) as fault:
             if may_repeat and (busy := re.search(r"\((?:429|503) [\w ]+\) for url \((http\S+)\)", str(fault))):
                 _wait_until_ready(busy[1])
+                return self._wait_for(work, may_repeat=False)
+            if may_repeat and "403 Forbidden" in str(fault):  # some mirrors respond so for the formats that they lack
+                plain = rattler.SourceConfig(zstd_enabled=False, bz2_enabled=False, sharded_enabled=False)
+                self._gateway = self._make_gateway(default_config=plain)
                 return self._wait_for(work, may_repeat=False)
             raise _unreachable(fault) from None
         finally:
@@ -270,4 +277,6 @@ def _unreachable(fault: Exception) -> WorldError:
     cause = re.sub(r"\(?\w+://\S+", "", str(fault).strip().rpartition("\n")[2])  # an address may hold a password
     where = f"the mirror in {MIRROR_VARIABLE}" if os.environ.get(MIRROR_VARIABLE) else "conda-forge"
     fix = f"check the network and try again, or set {MIRROR_VARIABLE} to a mirror of conda-forge"
+    if "peer certificate" in cause:
+        fix = CERTIFICATE_FIX
     return WorldError(f"the list of packages of {where} cannot be read: {cause[:120]}", field="dependencies", fix=fix)

@@ -10,6 +10,7 @@ import json
 import os
 import re
 import subprocess
+import tempfile
 import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -20,6 +21,7 @@ from typing import Any
 
 from quorate.environments.projects.uv_settings import UV_S
 from quorate.errors import InvalidField, UserError
+from quorate.execute.packages.pip_settings import list_certificates, read_pip_options
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 
@@ -46,14 +48,15 @@ def run_uv(
     """Run the command in `folder`, with `given` as its standard input. Raises OSError and TimeoutExpired."""
     cache.mkdir(parents=True, exist_ok=True, mode=0o700)
     (cache / BUILDS_FOLDER).write_bytes(b"")
-    return subprocess.run(
-        [*command, f"--cache-dir={cache.absolute()}"],
-        input=given,
-        cwd=folder,
-        env={name: text for name, text in variables.items() if not _WITHHELD.fullmatch(name)},
-        capture_output=True,
-        timeout=timeout_s,
-    )
+    kept = {name: text for name, text in variables.items() if not _WITHHELD.fullmatch(name)}
+    certificates = [Path(place) for place in list_certificates(read_pip_options(), kept) if os.path.isfile(place)]
+    with tempfile.NamedTemporaryFile(prefix="quorate-", suffix=".pem") as bundle:
+        if certificates:  # uv reads only one file
+            bundle.write(b"\n".join(path.read_bytes() for path in certificates))
+            bundle.flush()
+            kept["SSL_CERT_FILE"] = bundle.name
+        command = [*command, f"--cache-dir={cache.absolute()}"]
+        return subprocess.run(command, input=given, cwd=folder, env=kept, capture_output=True, timeout=timeout_s)
 
 
 def join_requirements(lines: Iterable[str]) -> str:

@@ -7,6 +7,7 @@ nor the packages in it. Its answers are cached, even failures, so a repeated res
 from __future__ import annotations
 
 import hashlib
+import logging
 import os
 import re
 import subprocess
@@ -26,8 +27,9 @@ from packaging.specifiers import SpecifierSet
 
 from quorate.crypto.digests import blob_digest
 from quorate.environments.projects.known_packages import WELL_KNOWN
+from quorate.environments.projects.logins import without_login
 from quorate.environments.projects.project import normalised
-from quorate.environments.projects.uv_settings import is_public_index, pip_options
+from quorate.environments.projects.uv_settings import is_public_index, is_same_index, pip_options
 from quorate.environments.pure.package import COMPILED_FIX, Package, described
 from quorate.environments.pure.sdists import as_wheel, unpacked_source
 from quorate.errors import MissingPackage, WorldError
@@ -122,11 +124,12 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
 
 def _check_skipped_indexes(name: str, log: str, *, has_wheel: bool) -> None:
     """Raise WorldError if the verbose log of pip shows that it has skipped an index that may have this package."""
-    from quorate.environments.downloads import Downloads, describe_forbidden, describe_status, host_of  # rarely needed
+    from quorate.environments.downloads import Downloads, host_of  # rarely needed
 
+    downloads = Downloads(os.environ, pip_options(), None)
     is_only_index = "extra-index-url" not in read_pip_options()
     for page, reason in re.findall(r"Could not fetch URL (http\S+): (.*)", log):
-        index = page.rstrip("/").rpartition("/")[0]
+        index = without_login(page).rstrip("/").rpartition("/")[0]
         found = re.search(r"\b(\d{3}) (Client Error|Server Error|error responses)", reason)
         status = int(found[1]) if found else 0
         if status in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE) or (
@@ -139,9 +142,14 @@ def _check_skipped_indexes(name: str, log: str, *, has_wheel: bool) -> None:
             what = f"the index at {host_of(page)} cannot be reached, and it may have its own {name}"
             raise WorldError(what, field="dependencies", fix="try again, or remove that index from pip's settings")
         if status != HTTPStatus.FORBIDDEN:
-            raise describe_status(page, status)
-        if not Downloads(os.environ, pip_options(), None).forbids_unknown_names(index, has_served=name in WELL_KNOWN):
-            raise describe_forbidden(index, name)
+            raise downloads.describe_status(index, status)
+        downloads.require_skippable(index, [name])
+        if name not in WELL_KNOWN:
+            error = downloads.describe_forbidden(index, [name])
+            is_blocked_default = has_wheel and is_same_index(index, read_pip_options().get("index-url", ""))
+            if not is_blocked_default and not downloads.is_open(index):
+                raise error
+            logging.getLogger(__name__).warning("%s; that index is skipped", error.message)
 
 
 def _only_source(name: str, version: str, listing: str) -> str:

@@ -22,7 +22,8 @@ import msgspec
 from packaging.specifiers import SpecifierSet
 from packaging.version import InvalidVersion, Version
 
-from quorate.environments.downloads import INDEX_FIX, Downloads, describe_forbidden, hash_of
+from quorate.environments.downloads import INDEX_FIX, Downloads, hash_of, is_declared_open
+from quorate.environments.projects.known_packages import WELL_KNOWN
 from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.environments.projects.project import normalised
 from quorate.environments.projects.uv_settings import is_public_index, is_same_index
@@ -189,7 +190,8 @@ class Catalog:
 
     def _has_come_from_another(self, index: str, name: str, found: FoundWheel) -> bool:
         """Return whether this index forbids the name, and another one lists the wheel or its source."""
-        if self.downloads().ask_status(index, name) != HTTPStatus.FORBIDDEN:
+        skipped = (HTTPStatus.FORBIDDEN, *self.downloads().list_ignored_statuses(index))
+        if self.downloads().ask_status(index, name) not in skipped:
             return False
         wheel = found.wheel
         files = []
@@ -199,7 +201,7 @@ class Catalog:
             ]
         if namesakes := [file for file in files if file.name == wheel.file_name]:
             return any(file.sha256 in ("", wheel.sha256.hex()) for file in namesakes)
-        return any(file.is_source for file in files) and self.downloads().forbids_unknown_names(index)
+        return any(file.is_source for file in files) and (name not in self._doubtful or self.downloads().is_open(index))
 
     def _recall(self, name: str, bounds: str, index: str) -> list[Release]:
         with suppress(OSError, msgspec.MsgspecError):
@@ -243,16 +245,28 @@ class Catalog:
         return files + [file for address in links for file in self._list_page(address, False)]
 
     def _list_unless_forbidden(self, index: str, name: str) -> list[IndexFile]:
-        """List a package on one of the indexes, and skip the status 403. `skipped_indexes` judges a doubtful case."""
+        """List a package on one of the indexes, and skip a refusal where uv or pip would.
+
+        `skipped_indexes` judges a doubtful case.
+        """
+        downloads = self.downloads()
         try:
             return self._list_index(index, name)
         except WorldError:
-            if len(self.list_indexes()) < 2 or self.downloads().ask_status(index, name) != HTTPStatus.FORBIDDEN:
+            status = downloads.ask_status(index, name) if len(self.list_indexes()) > 1 else 0
+            if status in downloads.list_ignored_statuses(index):
+                return []
+            if status != HTTPStatus.FORBIDDEN:
                 raise
-        if not self.downloads().forbids_unknown_names(index):
-            if self.downloads().has_password(index):
-                raise describe_forbidden(index, name)
-            self._doubtful.add(name)
+        if self._uv.treats_as_absent(index, name, self._options):
+            return []
+        if self._uv.follows_pip(index, self._options):
+            downloads.require_skippable(index, [name])
+            if is_declared_open(index) or (name in WELL_KNOWN and downloads.is_open(index)):
+                return []
+        elif not self._uv.compares_indexes(self._options):
+            raise downloads.describe_forbidden(index, [name], is_of_uv=True)
+        self._doubtful.add(name)
         return []
 
     def _list_index(self, index: str, name: str) -> list[IndexFile]:

@@ -148,9 +148,9 @@ class Locking:
         names = {*answer.packages, *self._wanted.extras, *Refusal(answer.refusal).absent}
         names.update(*(each.packages for each in uv.new.values()))  # also the tools of builds
         names -= self._excluded | (self.conda.distributions.keys() - self._conda_pins.keys())
-        if doubts := check_skipped_by_uv(sorted(names), not answer.refusal, self._declared, uv, self._sources.catalog):
-            self.warnings += doubts
-            uv.new.clear()  # the next run may have a password
+        self.warnings += check_skipped_by_uv(
+            sorted(names), not answer.refusal, self._declared, uv, self._sources.catalog
+        )
 
     def _lock_environment_file(self) -> None:
         """Take pip's pins from conda-forge if they fit. Otherwise conda solves alone, and pip replaces its packages."""

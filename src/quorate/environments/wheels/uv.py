@@ -22,9 +22,9 @@ from urllib.parse import unquote, urlsplit
 import msgspec
 from uv import find_uv_bin
 
-from quorate.environments.downloads import INDEX_FIX, Downloads, describe_status, hash_of, with_login
+from quorate.environments.downloads import INDEX_FIX, Downloads, hash_of, with_login
 from quorate.environments.projects.logins import hide_logins, without_login
-from quorate.environments.projects.uv_settings import pip_options, uv_settings
+from quorate.environments.projects.uv_settings import is_same_index, pip_options, uv_settings
 from quorate.environments.projects.uv_without_builds import (
     BUILDS_FOLDER,
     join_requirements,
@@ -36,6 +36,7 @@ from quorate.environments.stored_json import store_json
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
 from quorate.execute.native.wheel_tags import supported_tags
+from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.files.user_cache import cache_folder
 from quorate.model.wheel_lock import Wheel
 
@@ -45,6 +46,7 @@ _COMPILE = (
     *("--python-platform=x86_64-manylinux_2_34", f"--python={sys.executable}"),
 )
 _CHOOSES = re.compile(r"UV_.*(INDEX|LINKS|CONFIG|NEWER|TORCH|RESOLUTION|PRERELEASE)")
+_ABSENT = re.compile(r"(\S+)\s+was\s+not\s+found")
 _NEWER_FIELDS = ("python", "fixed", "offered", "repaired", "as_of", "own_dates")
 
 
@@ -162,11 +164,31 @@ class Uv:
         stated = (settings | settings.get("pip", {})).get("index-strategy")
         return "unsafe" in (os.environ | uv_settings(options)[0]).get("UV_INDEX_STRATEGY", str(stated))
 
-    def require_access(self, index: str, names: list[str], options: list[str]) -> None:
-        """Raise WorldError if uv cannot ask this index for these packages."""
+    def skips_all_refusals(self, options: list[str]) -> bool:
+        """Return whether the user has chosen a strategy with which uv continues after every status 403.
+
+        The strategy that Quorate adds for pip's --extra-index-url does not count.
+        """
+        return self.compares_indexes([] if any(one.startswith("--extra-index-url") for one in options) else options)
+
+    def follows_pip(self, index: str, options: list[str]) -> bool:
+        """Return whether this is one of several indexes that are declared only in the way of pip."""
+        variables = uv_settings([*self._pip_options, *options])[0]
+        of_pip = f"{variables.get('UV_EXTRA_INDEX_URL', '')} {variables.get('UV_INDEX_URL', '')}".split()
+        is_named = "UV_EXTRA_INDEX_URL" in variables and any(is_same_index(index, one) for one in of_pip)
+        return is_named and not self.downloads(options).has_uv_table(index)
+
+    def treats_as_absent(self, index: str, name: str, options: list[str]) -> bool:
+        """Return whether uv takes this index's refusal of a name for "not found", as it does for PyTorch's index."""
+        with suppress(WorldError):
+            return bool(_ABSENT.search(self.require_access(index, [name], options).refusal))
+        return False
+
+    def require_access(self, index: str, names: list[str], options: list[str]) -> UvAnswer:
+        """Ask only this index for these packages. Raise WorldError if uv cannot do that."""
         options = [*options, "--index-strategy=first-index"]
         question = UvQuestion(names, [], [], {}, options, own_indexes=dict.fromkeys(names, index), follows_needs=False)
-        Uv(self._folder, remembers=False).answer(question)
+        return Uv(self._folder, remembers=False).answer(question)
 
     def downloads(self, options: list[str], indexes: Iterable[str] = ()) -> Downloads:
         variables = {**os.environ, **uv_settings([*self._pip_options, *options])[0]}
@@ -184,7 +206,7 @@ class Uv:
             command.append(write_settings(settings, Path(scratch)))
             done = run_uv(command, os.environ | variables, _choose_cache(Path(scratch)), folder)
         if done.returncode:
-            _refusal(done.stderr.decode(errors="replace"))
+            _refusal(done.stderr.decode(errors="replace"), self.downloads(options))
         found = re.findall(
             r"(?m)^(--(?:extra-)?index-url|--find-links) (.+)", "\n".join([done.stdout.decode(), *lines])
         )
@@ -230,19 +252,42 @@ class Uv:
             done = run_uv(command, variables, _choose_cache(scratch), self._folder or scratch)
             return (done.stderr.decode(errors="replace") or "uv has failed") if done.returncode else ""
 
+        downloads = self.downloads(question.options, question.own_indexes.values())
         said = resolve()
         if busy := re.search(r"\((?:429|503) [\w\s]+\)\s+for\s+url\s+\((http\S+)\)", said):
             # uv ignores Retry-After, so it runs once more when the server is ready.
-            self.downloads(question.options, question.own_indexes.values()).wait_for(busy[1])
+            downloads.wait_for(busy[1])
             said = resolve()
-        if "403 Forbidden" in said and _skip_forbidden(variables, settings):
-            second = resolve()
-            if question.own_indexes.keys().isdisjoint(re.findall(r"(\S+)\s+was\s+not\s+found", second)):
-                said = second  # for a package with only one index, the status 403 remains the cause
+
+        def is_unbound(said: str) -> bool:
+            """Return False if a package with only one index is missing, for which the status remains the cause."""
+            return question.own_indexes.keys().isdisjoint(_ABSENT.findall(said))
+
+        is_refused = re.search(r"\b[45]\d\d\s+[A-Z]", said) and is_unbound(said)
+        if is_refused and self._pass_ignored_statuses(question.options, variables, settings):
+            said = second if is_unbound(second := resolve()) else said
+        if (refuser := re.search(r"\((http\S+)\)\s+returned\s+a\s+403", said)) and is_unbound(said):
+            extras = (address for kind, address in self.list_sources(question.options) if kind == "--extra-index-url")
+            if any(is_same_index(refuser[1], address) for address in extras):
+                raise downloads.describe_forbidden(without_login(refuser[1]), _ABSENT.findall(said)[:1], is_of_uv=True)
         if said:
-            return UvAnswer(refusal=_refusal(said))
+            return UvAnswer(refusal=_refusal(said, downloads))
         packages = tomllib.loads((scratch / "pylock.toml").read_text("utf-8")).get("packages", ())
         return UvAnswer({package["name"]: self._wheels_of(package, question, scratch) for package in packages})
+
+    def _pass_ignored_statuses(self, options: list[str], variables: dict[str, str], settings: dict[str, Any]) -> bool:
+        """Move the extra indexes from `variables` to `settings`, the only place where uv accepts `ignore-error-codes`.
+
+        Return whether any has such codes. Those of pip get 403, and `skipped_indexes` checks the result.
+        """
+        words = f"{variables.pop('UV_INDEX', '')} {variables.pop('UV_EXTRA_INDEX_URL', '')}"
+        tables = []
+        for name, index in re.findall(r"(?:([\w.-]+)=)?(\S+)", words):
+            codes = [403] if self.follows_pip(index, options) else self.downloads(options).list_ignored_statuses(index)
+            # Even an empty list would replace uv's own exception for PyTorch.
+            tables.append({"url": with_login(index, name), **({"ignore-error-codes": codes} if codes else {})})
+        settings["index"] = [*tables, *settings.get("index", ())]
+        return any("ignore-error-codes" in table for table in tables)
 
     def _wheels_of(self, package: dict[str, Any], question: UvQuestion, scratch: Path) -> list[FoundWheel]:
         minor = minor_of(question.python or PYTHON_VERSION)
@@ -296,18 +341,6 @@ def _add_repairs(settings: dict[str, Any], repaired: list[Described]) -> dict[st
     repairs = [{"name": one.name, "version": one.version, "requires-dist": list(one.needs)} for one in repaired]
     stated = settings.get("dependency-metadata")
     return settings | {"dependency-metadata": [*(stated if isinstance(stated, list) else ()), *repairs]}
-
-
-def _skip_forbidden(variables: dict[str, str], settings: dict[str, Any]) -> bool:
-    """Make uv continue after the status 403 of an extra index, and return whether there is such an index.
-
-    uv accepts that only in a file of settings, so the indexes move there. `skipped_indexes` checks the result.
-    """
-    words = f"{variables.pop('UV_INDEX', '')} {variables.pop('UV_EXTRA_INDEX_URL', '')}"
-    named = re.findall(r"(?:([\w.-]+)=)?(\S+)", words)
-    tables = [*({"url": with_login(address, name)} for name, address in named), *settings.get("index", ())]
-    settings["index"] = [table if table.get("default") else {"ignore-error-codes": [403]} | table for table in tables]
-    return bool(settings["index"] != tables)
 
 
 def _command_for(question: UvQuestion, scratch: Path) -> list[str]:
@@ -364,7 +397,7 @@ def _project_of(question: UvQuestion) -> str:
     return "\n".join(lines)
 
 
-def _refusal(said: str) -> str:
+def _refusal(said: str, downloads: Downloads) -> str:
     """Return uv's explanation of why there is no solution. Raise an error for any other failure of uv."""
     said = hide_logins(" ".join(said[max(0, said.find("error: ")) :].split()))
     causes = said.removeprefix("error: ").partition(" hint: ")[0].split(" cause: ")
@@ -373,10 +406,10 @@ def _refusal(said: str) -> str:
         raise MissingPackage(what, field="dependencies", fix="remove `no-binary` from your own uv.toml")
     if status := re.search(r"\b(40[13])(?= [UF])|(?<=error \()[45]\d\d(?= )", said):
         address = re.search(r"https?://[^\s)`]+", said)
-        raise describe_status(address[0] if address else "", int(status[0]))
+        raise downloads.describe_status(without_login(address[0]) if address else "", int(status[0]))
     if re.search(r"Failed to fetch|Request failed|error sending request|network was disabled", said):
         what = f"the package index does not respond, or rejects this machine: {causes[-1][:120]}"
-        raise WorldError(what, field="dependencies", fix=INDEX_FIX)
+        raise WorldError(what, field="dependencies", fix=CERTIFICATE_FIX if "peer certificate" in said else INDEX_FIX)
     if not causes[0].startswith("No solution found"):
         what = ": ".join(dict.fromkeys((causes[0][:200], causes[-1][:200])))
         raise MissingPackage(

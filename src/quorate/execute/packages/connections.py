@@ -20,6 +20,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
+from quorate.execute.packages.pip_settings import list_certificates
 from quorate.execute.packages.retries import StatusError
 
 REDIRECTS_MAX = 10
@@ -47,12 +48,10 @@ class ConnectionSettings(NamedTuple):
 
 def connection_settings(pip_options: Mapping[str, str], variables: Mapping[str, str]) -> ConnectionSettings:
     """Join the options of pip with the `variables` of uv. What either of the two tools trusts is trusted."""
-    bundle = variables.get("SSL_CERT_FILE", "")
-    certificates = (pip_options.get("cert"), bundle if os.path.exists(bundle) else "")  # uv ignores a missing one
     return ConnectionSettings(
         trusted_hosts=(*pip_options.get("trusted-host", "").split(), *variables.get("UV_INSECURE_HOST", "").split()),
         proxy=pip_options.get("proxy", ""),
-        certificates=tuple(dict.fromkeys(filter(None, certificates))),
+        certificates=list_certificates(pip_options, variables),
         client_certificate=variables.get("SSL_CLIENT_CERT") or pip_options.get("client-cert", ""),
     )
 
@@ -160,6 +159,8 @@ def _make_context(certificates: tuple[str, ...], client_certificate: str, is_tru
             context.load_cert_chain(client_certificate)
     except OSError:
         raise UnreadableCertificate("a certificate file in the settings of pip or uv cannot be read") from None
+    # Python 3.13 sets this flag, which rejects many company certificates that pip and uv accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if is_trusted:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

@@ -5,8 +5,11 @@ from __future__ import annotations
 import configparser
 import os
 import sys
+from collections.abc import Mapping
 
 from quorate.errors import WorldError
+
+CERTIFICATE_FIX = "set SSL_CERT_FILE to a file with the issuer's certificate"
 
 
 def read_pip_options() -> dict[str, str]:
@@ -30,6 +33,13 @@ def read_pip_options() -> dict[str, str]:
     layers = (bundle, *sections.values(), variables)
     options = {name: value for layer in layers for name, value in layer.items() if value}
     return options | {name: os.path.expanduser(options[name]) for name in ("cert", "client-cert") if name in options}
+
+
+def list_certificates(pip_options: Mapping[str, str], variables: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the files and folders of certificates that pip or uv trusts. Like uv, this ignores a missing bundle."""
+    of_requests = variables.get("REQUESTS_CA_BUNDLE") or variables.get("CURL_CA_BUNDLE", "")
+    bundles = filter(os.path.exists, (of_requests, variables.get("SSL_CERT_FILE", "")))
+    return tuple(dict.fromkeys(filter(None, (pip_options.get("cert"), *bundles))))
 
 
 def _list_pip_files() -> list[str]:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from quorate.errors import DISK_FULL_CODES, DiskFull, MissingExtra, WorldError
 from quorate.execute.functions.catalogue import CatalogueModel, PublishedFile
 from quorate.execute.packages.cache import SPARE_BYTES
+from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.model.units import MIB
 
 RESTARTS_MAX = 3
@@ -22,6 +23,8 @@ WAIT_S_MAX = 330
 """The hub counts requests in periods of five minutes, and may ask to wait for the next one."""
 FROM_DIRECTORY = "pass --from DIRECTORY to quorate function add"
 OTHER_WAYS = f"set HF_ENDPOINT to a mirror, or {FROM_DIRECTORY}"
+_INCOMPATIBLE = "the server is not a compatible mirror of the hub: it redirects elsewhere, or omits the commit or size"
+_NOT_TRUSTED = "the certificate of the hub is not trusted"
 DISK_FIX = "free some disk space, or set HF_HUB_CACHE to another directory"
 
 
@@ -48,7 +51,9 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
 
     try:
         found = _call_hub(request)
-        return RemoteFile(found.commit_hash or "", found.etag or "", int(found.size))
+        if not found.commit_hash or found.size is None:
+            raise WorldError(_INCOMPATIBLE, fix=OTHER_WAYS)
+        return RemoteFile(found.commit_hash, found.etag or "", int(found.size))
     except Exception as fault:  # those of the library and of its two transports have no common class
         status = getattr(getattr(fault, "response", None), "status_code", None)
         if status == HTTPStatus.NOT_FOUND:
@@ -57,6 +62,8 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
             why, fix = "HF_HUB_OFFLINE is set", "unset it"
         elif isinstance(fault, WorldError):
             why, fix = fault.message, fault.fix
+        elif "CERTIFICATE_VERIFY_FAILED" in str(fault.__cause__):
+            why, fix = _NOT_TRUSTED, CERTIFICATE_FIX
         elif status:
             why, fix = f"the hub responds with status {status}", "check the name; for a gated model, set HF_TOKEN"
         else:
@@ -172,6 +179,10 @@ def _explained(fault: Exception, name: str, what: str) -> WorldError:
         why, fix = f"{fault.filename}: {fault.strerror}", "fix that, or set HF_HUB_CACHE to another directory"
     elif hub.constants.HF_HUB_OFFLINE:
         why, fix = "HF_HUB_OFFLINE is set", f"unset it, or {FROM_DIRECTORY}"
+    elif "CERTIFICATE_VERIFY_FAILED" in str(cause):
+        why, fix = _NOT_TRUSTED, CERTIFICATE_FIX
+    elif isinstance(cause, hub.errors.FileMetadataError):
+        why, fix = _INCOMPATIBLE, OTHER_WAYS
     elif (response := getattr(cause, "response", None)) is not None:
         why, fix = f"the hub responds with status {response.status_code}", f"try again later, {OTHER_WAYS}"
     elif isinstance(fault, hub.errors.LocalEntryNotFoundError):
