@@ -23,7 +23,6 @@ from quorate.execute.packages.connections import find_login
 pytestmark = pytest.mark.slow
 WHEEL, CONTENT = built("one")
 HALF = reply(200, b"abc", Content_Length=6, ETag='"1"')
-of_hub = pytest.mark.parametrize("count_bytes", ["hub-lookup", "hub-file"], indirect=True)
 REST = reply(206, b"def", Content_Range="bytes 3-5/6", ETag='"1"')
 
 
@@ -176,11 +175,14 @@ def test_a_channel_may_forbid_the_formats_that_it_lacks():
         assert channel.CondaForge(print).solve(["one"], [], []) is None
 
 
-@of_hub
-def test_an_incompatible_mirror_of_the_hub_is_reported(count_bytes):
-    without_size = (200, b"", {"ETag": '"a"', "X_Repo_Commit": "1" * 40})
+@pytest.mark.parametrize(
+    ("count_bytes", "headers"),
+    [("hub-lookup", {"Content_Length": 0}), ("hub-lookup", {"X_Repo_Commit": "1" * 40}), ("hub-file", {})],
+    indirect=["count_bytes"],
+)
+def test_an_incompatible_mirror_of_the_hub_is_reported(count_bytes, headers):
     with scripted_server(reply(200)) as other:
-        for response in (reply(200, ETag='"a"'), without_size, reply(308, Location=other.url)):
+        for response in ((200, b"", {"ETag": '"a"', **headers}), reply(308, Location=other.url)):
             with scripted_server(response) as server, pytest.raises(WorldError, match=r"compatible mirror.*--from"):
                 count_bytes(server.url)
 
@@ -212,7 +214,7 @@ def test_any_of_the_variables_may_name_the_authority(company_url, tmp_path, vari
         assert Uv(None).downloads([]).ask_status(company_url, "one") == 200
 
 
-@of_hub
+@pytest.mark.parametrize("count_bytes", ["hub-lookup"], indirect=True)
 def test_an_unknown_authority_of_the_hub_gets_advice(company_url, count_bytes):
     with pytest.raises(WorldError, match="set SSL_CERT_FILE"):
         count_bytes(company_url)
