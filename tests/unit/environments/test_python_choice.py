@@ -32,6 +32,7 @@ def notebook(python: str) -> str:
     [
         (".python-version", "# for pyenv\n3.8\n", "3.8", "3.8, from .python-version"),
         (".python-version", "3.13", ROOT, "3.13; native"),
+        ("runtime.txt", "python-3.7.4  # for the queue", "3.7", "3.7.4, from runtime.txt"),
         ("runtime.txt", "python-3.7.4", "3.7", "3.7.4, from runtime.txt"),
         ("Pipfile", '[requires]\npython_version = "3.6"', "3.6", "3.6, from Pipfile"),
         ("pyproject.toml", '[project]\nrequires-python = ">=3.8,<3.11"', "3.10", "3.10, from pyproject.toml"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ from tests.support.locking import Locked, isolated_project  # noqa: F401
 from tests.support.loopback_index import built, loopback_index
 from tests.support.scripted_server import reply, scripted_server
 
+from quorate.environments.projects import uv_settings
 from quorate.environments.pure.wheels import Index
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages import retries
@@ -189,3 +191,22 @@ def test_pip_skips_only_an_open_index(extra):
     extra.server_close()
     with pytest.raises(WorldError, match="cannot be reached"):
         Index().newest("rates", "==1", "3.13")
+
+
+@pytest.mark.parametrize("line", ["rates", "rates==1"])
+def test_a_private_default_index_of_pip_comes_before_the_public_one(extra, monkeypatch, line):
+    public = os.environ["PIP_INDEX_URL"]
+    monkeypatch.setattr(uv_settings, "public_index", lambda: public)
+    extra.setenv("PIP_EXTRA_INDEX_URL", public)
+    extra.setenv("PIP_INDEX_URL", extra.url.replace("//", "//me:secret@"))
+    extra.replies["*"] = [reply(404)]
+    publish_private(extra)
+    Path("requirements.txt").write_text(line)
+    assert Locked("import rates").files["rates.py"] == b"ours"
+
+
+def test_a_listed_file_that_is_missing_is_named(extra, lock):
+    extra.replies["*"] = [reply(404)]
+    extra.replies["/rates/"] = [reply(200, b'<a href="/rates-2-py3-none-any.whl" data-core-metadata="true">2</a>')]
+    with pytest.raises(WorldError, match=r"404 for rates-2-.*another version"):
+        lock("rates")

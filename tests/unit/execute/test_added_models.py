@@ -107,7 +107,7 @@ def test_a_malformed_name_is_no_model(start):
         ("config_sentence_transformers.json", {"default_prompt_name": "query"}, "default_prompt_name"),
         ("modules.json", b'[{"type": "sentence_transformers.models.Dense"}]', "lists 'Dense'"),
         ("modules.json", None, "has no modules.json"),
-        ("model.safetensors", None, "has no model.safetensors"),
+        ("model.safetensors", None, "has no model.safetensors, and weights in other formats are not read; fix: load"),
         ("config.json", b"{", "not valid JSON"),
     ],
 )

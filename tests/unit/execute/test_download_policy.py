@@ -167,7 +167,7 @@ def test_a_range_in_no_proxy_is_reached_directly_and_without_the_password_of_the
 def test_a_channel_may_forbid_the_formats_that_it_lacks():
     with scripted_server(reply(403)) as server, pytest.MonkeyPatch.context() as patch:
         patch.setenv(conda.MIRROR_VARIABLE, f"{server.url}/forge")
-        with pytest.raises(WorldError, match="403"):
+        with pytest.raises(WorldError, match=r"403.*its password"):
             channel.CondaForge(print).builds_of("one")
         for subdir in ("noarch", "linux-64"):
             server.replies[f"/forge/{subdir}/repodata.json"] = [reply(200, b'{"packages": {}}')]

@@ -279,4 +279,6 @@ def _unreachable(fault: Exception) -> WorldError:
     fix = f"check the network and try again, or set {MIRROR_VARIABLE} to a mirror of conda-forge"
     if "peer certificate" in cause:
         fix = CERTIFICATE_FIX
+    elif os.environ.get(MIRROR_VARIABLE) and re.search(r"\b40[13] ", cause):
+        fix = "check the mirror's URL, and put its password in that URL or in ~/.netrc"
     return WorldError(f"the list of packages of {where} cannot be read: {cause[:120]}", field="dependencies", fix=fix)

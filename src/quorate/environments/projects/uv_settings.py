@@ -33,6 +33,10 @@ def pip_options() -> list[str]:
     A setting is left out if uv's own variable for it is set. Raises WorldError.
     """
     found = read_pip_options()
+    extras = found.get("extra-index-url", "").split()
+    if "index-url" in found and any(map(is_public_index, extras)):
+        # uv takes the first index that has a name, and would ask this extra index before a private default one.
+        found = found | {"extra-index-url": " ".join(sorted([*extras, found["index-url"]], key=is_public_index))}
     names = [*(name for name, variable in VARIABLES.items() if variable not in os.environ), "find-links", "no-index"]
     return [f"--{name}={value}" for name in names for value in found.get(name, "").split()]
 

@@ -406,6 +406,9 @@ def _refusal(said: str, downloads: Downloads) -> str:
         raise MissingPackage(what, field="dependencies", fix="remove `no-binary` from your own uv.toml")
     if status := re.search(r"\b(40[13])(?= [UF])|(?<=error \()[45]\d\d(?= )", said):
         address = re.search(r"https?://[^\s)`]+", said)
+        if address and status[0] == "404":
+            what = f"the server responds with status 404 for {file_name_in({'url': address[0]})[:120]}"
+            raise WorldError(what, field="dependencies", fix="correct its URL, or choose another version or index")
         raise downloads.describe_status(without_login(address[0]) if address else "", int(status[0]))
     if re.search(r"Failed to fetch|Request failed|error sending request|network was disabled", said):
         what = f"the package index does not respond, or rejects this machine: {causes[-1][:120]}"

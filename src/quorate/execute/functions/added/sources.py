@@ -102,7 +102,8 @@ def _pin_weights(files: _Files, family: Family, bytes_max: int) -> list[Publishe
     if files.has(WEIGHTS):
         return [files.pin(WEIGHTS, bytes_max)]
     if not files.has(INDEX):
-        raise unsupported(f"the model has no {WEIGHTS}, and weights in other formats are not read")
+        fix = "load the model with a current release of its library, and save it again"
+        raise unsupported(f"the model has no {WEIGHTS}, and weights in other formats are not read", fix)
     if not family.reads_shards:
         raise unsupported(f"the weights are split into several files, which is not supported for {family.word}")
     paths = sorted(set(map(str, files.config(INDEX).section("weight_map").values.values())))
