@@ -21,7 +21,7 @@ _NUMERIC_HEADING = re.compile(r"(?:\d*[05]|1|99|2\.5|97\.5) ?%|(?:19|20)\d\d")
 # A printed cell is a number with its percentage, or words with single spaces between them.
 _PRINTED_NUMBER = rf"(?:[-+]?[\d.][\d.,/e+-]*+%?|\*++|NaN|nan|<?NA>?)(?: *+{SHARE}| \([^()]{{1,40}}\))?"
 _PRINTED_CELL = re.compile(
-    rf"{_PRINTED_NUMBER}(?=$|\s\s| [-+.\d]| Sum$)|\S++(?: (?!{_PRINTED_NUMBER}(?:$|\s\s| [-+.\d]))\S++)*"
+    rf"{_PRINTED_NUMBER}(?=$|\s\s| [-+.\d]| Sum$| \*{{4}})|\S++(?: (?!{_PRINTED_NUMBER}(?:$|\s\s| [-+.\d]))\S++)*"
 )
 _INTERVAL = re.compile(r"\(-?[\d.]++, ?[\w.-]++\]|\[-?[\d.]++, ?[\w.-]++\)")
 _PRINTED_RULES = re.compile(r"^ *+\[\d++,?\]|[|│\[\]{}]|,(?= )")
@@ -109,19 +109,26 @@ def _label_cells(lines: Lines) -> Lines:
     labelled: Lines = []
     in_body = False
     last = next((line for line in reversed(lines) if _list_numbers(line)), None)
+    numeric = {cell.key for cell in _list_numbers(last or [])}
     for line in lines:
-        if not in_body and (numbers := _list_numbers(line)):
+        texts = {cell.text for cell in line[1:] if cell.key in numeric and not GAP.fullmatch(cell.text)}
+        # R also numbers a second row of headings.
+        is_numbered = len(texts) > 2 and line[0].text == "1" and not _list_numbers(line[1:])
+        if not in_body and not is_numbered and (numbers := _list_numbers(line)):
             are_headings = not headings and all(_NUMERIC_HEADING.fullmatch(cell.text) for cell in numbers)
             in_body = line is last or not (are_headings or _are_codes(numbers)) or numbers[-1].key in headings
         elif not in_body:
             in_body = any(MASK.fullmatch(cell.text) for cell in line[1:] if cell.key in headings or cell is line[-1])
             in_body = in_body and (bool(headings) or line[-1].text.startswith(("*", "[")))
+            # Below complete headings, a labelled row with one text in the place of its numbers is a masked row.
+            if len(texts) == 1 and line[0].text and all(cell.key in headings for cell in line):
+                in_body |= not re.search(r"(?i)%|^\(?(n|no\.|count|mean|median|min|max)\)?$", texts.pop())
             # A table of dates or ranges has no plain number at all.
             in_body |= last is None and any(cell.text[:1].isdigit() and cell.key in headings for cell in line[1:])
         label = ""
         labelled.append([])
         for cell in line:
-            if not in_body and cell.text:
+            if not in_body and cell.text and not (is_numbered and cell is line[0]):
                 headings[cell.key] = f"{headings.get(cell.key, '')} {cell.text}"[-CELL_CHARS_MAX:]
             if in_body or (cell.text and not is_numeric(cell.text)):
                 labelled[-1].append(cell._replace(label=label, heading=headings.get(cell.key, "") if in_body else ""))

@@ -15,6 +15,7 @@ import msgspec
 
 from quorate.products.requests.client.notebooks import Notebook, read_notebook
 from quorate.products.requests.client.output_cells import Cell, Lines, split_grid, split_printed, unwrap_literals
+from quorate.products.requests.client.output_ranges import find_ranges
 from quorate.products.requests.client.output_tables import Budget, Finding, OutOfSteps, OutputTable
 from quorate.products.requests.client.output_texts import check_texts
 from quorate.products.requests.client.personal_statistics import find_extremes, find_small_groups
@@ -133,6 +134,7 @@ def check_outputs(
         budget = Budget(steps_left // 2)
         findings = chain(
             find_extremes(tables, real or (), rules.small_count_max, budget),
+            find_ranges(tables, budget),
             find_small_groups(tables, everything, real, rules.small_count_max, budget),
             find_revealed(tables, everything, rules.small_count_max, budget),
             check_texts(tables, real or (), rules.small_count_max, budget),

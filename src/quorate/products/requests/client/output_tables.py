@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from functools import cached_property, lru_cache
 from typing import Literal, NamedTuple
 
@@ -18,6 +19,8 @@ from quorate.products.requests.client.output_cells import (
 from quorate.products.requests.client.small_counts import COUNT_WORDS, find_counts
 
 AVERAGE_WORDS = re.compile(r"\b(mean|average|avg|median)\b")
+# These are bounds of p-values, large numbers, reference groups and repeated headings.
+_NO_MASK = re.compile(r"^[^(]*(\.\d|\d{3})|^\W?(ref|reference|n|count|mean)\b[^\d.]*+$", re.I)
 _LABELS_MAX = 6
 _NUMBER = re.compile(
     r"(?<![\w.])(?=-?\.?\d)(-?(?:[1-9]\d{0,2}(?:,\d{3}){1,5}(?!\d)|\d{0,18}))(?:[.,](\d++))?(?:e([-+]?\d\d?))?(?!\d)"
@@ -75,11 +78,16 @@ def normalize_label(text: str) -> str:
     return text[:CELL_CHARS_MAX].strip(" :'\"").casefold().removesuffix(".0")
 
 
+def _is_text(text: str) -> bool:
+    return not (is_numeric(text) or is_hidden(text))
+
+
 class Row(NamedTuple):
-    """The labels that name a row's group, and the cells that follow them."""
+    """The labels that name a row's group, and the cells that follow them. `names` also has its later texts."""
 
     labels: tuple[str, ...]
     cells: list[Cell]
+    names: tuple[str, ...]
 
 
 class OutputTable:
@@ -98,6 +106,10 @@ class OutputTable:
         """The rows. As pandas prints it, a row with fewer labels continues the first labels of the row above."""
         counted = {cell.key for cell in self.counts}
         numeric = {cell.key for line in self.lines for cell in line if is_numeric(cell.text)}
+        texts = {(cell.key, cell.text) for line in self.lines for cell in line if cell.heading and _is_text(cell.text)}
+        kinds = Counter(key for key, _ in texts)
+        plain = {cell.key for cell in self.counts if is_numeric(cell.text) and kinds[cell.key] <= 3}
+        decimal = {cell.key for line in self.lines for cell in line if re.fullmatch(r"-?\d*+\.0*+\d++", cell.text)}
         rows: list[Row] = []
         for line in filter(None, self.lines):
             start = 0
@@ -105,11 +117,13 @@ class OutputTable:
                 is_last = cell is line[-1]
                 if is_numeric(cell.text):
                     is_code = (cell.text if start else normalize_label(cell.text).rstrip("%")).isdigit()
+                    is_code &= not (start and cell.key in decimal)
                     is_label = is_code and not is_last and (cell not in self.counts or cell.key == 0)
                     is_label = is_label and not AVERAGE_WORDS.search(split_words(f"{cell.label} {cell.heading}"))
                 else:
                     keys = numeric if MASK.fullmatch(cell.text) else counted
                     is_label = not (start and is_hidden(cell.text) and (is_last or cell.key in keys))
+                    is_label &= not (start and cell.key in plain and (cell.heading or (rows and rows[-1].cells)))
                 if not is_label:
                     break
                 start += 1
@@ -119,7 +133,8 @@ class OutputTable:
                 labels = labels[1:]  # pandas and R number the rows.
             elif labels and rows and rows[-1].cells and is_indented:
                 labels = rows[-1].labels[: -len(labels)] + labels
-            rows.append(Row(labels, line[start:]))
+            later = [normalize_label(cell.text) for cell in line[start:] if _is_text(cell.text) and cell.key not in numeric]
+            rows.append(Row(labels, line[start:], tuple(sorted((*labels, *later)[:_LABELS_MAX]))))
         return rows
 
     @cached_property
@@ -133,14 +148,16 @@ class OutputTable:
 
     @cached_property
     def masks(self) -> set[Cell]:
-        """The cells in which the analyst has hidden a count."""
+        """The cells in which the analyst may have hidden a count, which is any text that stands among counts."""
         masks = set()
         for column in self.columns:
-            has_counts = any(cell in self.counts for _, cell in column)
+            has_counts = any(cell in self.counts and not cell.text[0].isalpha() for _, cell in column)
+            texts = {cell.text for _, cell in column if _is_text(cell.text) and cell not in self.counts}
+            texts = {text for text in texts if len(texts) <= 3 and not _NO_MASK.search(text)}
             for row, cell in column:
-                if MASK.fullmatch(cell.text) and (
+                if (cell.text in texts or MASK.fullmatch(cell.text)) and (
                     has_counts
-                    or COUNT_WORDS.search(split_words(cell.heading))
+                    or (is_hidden(cell.text) and COUNT_WORDS.search(split_words(cell.heading)))
                     or (len(column) == 1 and any(other in self.counts for other in row.cells[:20]))
                 ):
                     masks.add(cell)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from quorate.products.requests.client.output_cells import Cell, is_hidden, is_numeric, split_words
+from quorate.products.requests.client.output_cells import GAP, Cell, is_hidden, is_numeric, split_words
 from quorate.products.requests.client.output_tables import Budget, Finding, OutputTable, normalize_label
 from quorate.products.requests.client.personal_statistics import is_measure, is_stated_average
 from quorate.products.requests.client.real_tables import RealTable
@@ -32,12 +32,13 @@ def _check_table(
     columns: dict[int | str, list[tuple[Cell, tuple[str, ...]]]] = {}
     for line, row in zip(filter(None, table.lines), table.rows, strict=True):
         budget.spend(len(line) * (2 + len(dates)))
+        has_values = not all(GAP.fullmatch(cell.text) for cell in row.cells)
         for at, cell in enumerate(line):
             columns.setdefault(cell.key, []).append((cell, row.labels))
             if not cell.row or is_hidden(cell.text) or (not cell.heading and cell.text in headings.get(cell.key, "")):
                 continue
             is_json = isinstance(cell.key, str)
-            is_label = bool(row.cells) and at < len(line) - len(row.cells) and not is_json
+            is_label = has_values and at < len(line) - len(row.cells) and not is_json
             if any(date in cell.text for date in dates):
                 yield Finding("extreme", cell, "this is the earliest or latest date of a real column")
             elif _has_unread_number(cell, is_label=is_label) and not (is_label and row.cells[0].heading):

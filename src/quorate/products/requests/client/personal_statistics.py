@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
-from itertools import combinations
 from typing import Literal, NamedTuple
 
 from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_numeric, split_words
@@ -14,7 +13,6 @@ from quorate.products.requests.client.output_tables import (
     Budget,
     Finding,
     OutputTable,
-    Row,
     normalize_label,
     read_numbers,
 )
@@ -22,7 +20,8 @@ from quorate.products.requests.client.real_tables import RealTable
 from quorate.products.requests.client.small_counts import COUNT_WORDS
 
 _EXTREME = re.compile(
-    r"\b(a?min|a?max|minim(um|a)|maxim(um|a)|range[ds]?|p0|p100|(old|young|long|short|earli|lat|high|low|larg|small)est)\b"
+    r"\b(a?min|a?max|minim(um|a)|maxim(um|a)|range[ds]?|minmax|extrem(es|a)|p0|p100|latest|\w{3,}est(?<![rtuvwf]est)(?<!chest)(?<!modest)(?<!wealthiest)(?<!suggest)"
+    r"|(short|light|fast|great|hot|fit|fat|quie|swift)t?est|(s?low|few|new|narrow|brief)est)\b"
 )
 # These are minutes, and ranges and ranks that belong to many people.
 _NOT_EXTREME = re.compile(r"(/|\d[ -]?|per |in )min\b|(quartile|iq|normal|of|in)[ _]range|est[ _]\w+ile", re.I)
@@ -66,8 +65,8 @@ def find_extremes(
     ]
     for table in tables:
         names = {name for line in table.lines for cell in line for name in (cell.label, cell.heading)}
-        starts = {word[:3] for name in filter(_names_extreme, names) for word in split_words(name).split()}
-        for line in table.lines:
+        starts = {word[:3] for name in filter(names_extreme, names) for word in split_words(name).split()}
+        for line in filter(None, table.lines):
             budget.spend(len(line) * (1 + len(bounds)))
             yield from _find_extremes_in_line(table, line, bounds, is_likely=starts >= {"min", "max"})
 
@@ -76,6 +75,8 @@ def _find_extremes_in_line(
     table: OutputTable, line: Sequence[Cell], bounds: Sequence[_Bounds], *, is_likely: bool
 ) -> Iterator[Finding]:
     shown = {number.value for cell in line for number in read_numbers(cell.text)}
+    first = next((cell for cell in line if re.match(r"\W*+[^\W\d]", cell.text)), line[0])
+    first = first if is_numeric(line[0].text) and "%" not in line[0].text else line[0]
     is_note = sum(bool(cell.text) for cell in line) == 1
     for cell in line:
         values = {number.value for number in read_numbers(cell.text)}
@@ -83,8 +84,8 @@ def _find_extremes_in_line(
             continue
         words = set(split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}").split())
         text = cell.text[:CELL_CHARS_MAX]
-        is_stated = is_note and len(values) > 1 and (_names_extreme(text) or _SPAN.search(text))
-        if is_stated or _is_named_extreme(cell, line[0], is_likely=is_likely, is_single=len(shown) == 1):
+        is_stated = is_note and len(values) > 1 and (names_extreme(text) or _SPAN.search(text))
+        if is_stated or _is_named_extreme(cell, first, is_likely=is_likely, is_single=len(shown) == 1):
             if not any(name <= words and values <= ends - rare for name, ends, rare in bounds):
                 yield Finding("extreme", cell, "this seems to be a minimum or maximum")
             continue
@@ -105,7 +106,8 @@ def _is_row_name(cell: Cell, line: Sequence[Cell]) -> bool:
 
 
 @lru_cache(4096)
-def _names_extreme(text: str) -> bool:
+def names_extreme(text: str) -> bool:
+    """Return whether a text has a superlative, or a word for a minimum, maximum or range."""
     return text.strip() == "100%" or bool(_EXTREME.search(split_words(_NOT_EXTREME.sub(" ", text))))
 
 
@@ -115,7 +117,7 @@ def _is_named_extreme(cell: Cell, first: Cell, *, is_likely: bool, is_single: bo
     `is_likely` means that the table names both a minimum and a maximum, and `is_single` that the row has one number.
     """
     text = cell.text[:CELL_CHARS_MAX]
-    if not is_numeric(text) and re.search(r"\d\b", text) and _names_extreme(re.sub(r"\d\D*+$", "", text)):
+    if not is_numeric(text) and re.search(r"\d\b", text) and names_extreme(re.sub(r"\d\D*+$", "", text)):
         return cell is not first or not cell.heading
     if not re.match(r"[-+(\[:$£€ ]*+\.?\d", text):
         return False
@@ -126,7 +128,7 @@ def _is_named_extreme(cell: Cell, first: Cell, *, is_likely: bool, is_single: bo
         or any(kind.search(context) for kind in (_MODEL, _SPREAD, AVERAGE_WORDS, COUNT_WORDS))
     )
     labels = () if cell is first else (cell.label, first.text[:CELL_CHARS_MAX])
-    for name in filter(_names_extreme, (cell.heading, *labels)):
+    for name in filter(names_extreme, (cell.heading, *labels)):
         own = split_words(name)
         if "range" in own and not _EXTREME.search(own.replace("range", "")):
             # A range in the first column names a group, such as an age band.
@@ -157,20 +159,22 @@ def find_small_groups(
             yield from _find_without_spread([(cell.heading, cell) for cell in row.cells])
         for column in table.columns:
             yield from _find_without_spread([(cell.label, cell) for _, cell in column])
-        for statistic in _list_statistics(table, small, large, few):
+        for statistic in _list_statistics(table, small, large, few, budget):
             yield from _judge_statistic(table, statistic, real, few, budget)
 
 
-def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels], few: int) -> Iterator[_Statistic]:
+def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels], few: int, budget: Budget) -> Iterator[_Statistic]:
     """Yield the numbers that are not plainly counts, except in rows that are already flagged for a small count."""
     flagged = {cell.row for cell in table.counts if table.is_small(cell, few)}
     sized = {cell.key for cell in table.counts if re.fullmatch("n|count", split_words(cell.label))}
     for row in table.rows:
         is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
-        has_size = row.labels in large or is_counted
+        has_size = row.names in large or is_counted
         # A part of a small group is small too.
-        wider = (labels for size in range(1, len(row.labels)) for labels in combinations(row.labels, size))
-        is_row_small = row.labels in small or (not has_size and not small.isdisjoint(wider))
+        texts = {*row.names, *(normalize_label(cell.text) for cell in row.cells)}
+        budget.spend(0 if has_size else len(small) // 10)
+        wider = (labels for labels in small if texts.issuperset(labels))
+        is_row_small = row.names in small or (not has_size and any(set(row.names) & set(one) for one in wider))
         for before, cell in zip([None, *row.cells], row.cells, strict=False):
             # JSON has no columns that would show whether 0.0 is a count.
             is_float = isinstance(cell.key, str) and "." in cell.text
@@ -184,7 +188,7 @@ def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels
                 has_size or cell.key in sized or heading in large or re.search(r"\bn ?=", heading[0] + " " + cell.text)
             )
             is_large = is_sized and heading[0] not in ("first", "last")
-            yield _Statistic(cell, row.labels, "small" if is_small else "large" if is_large else "unknown")
+            yield _Statistic(cell, row.labels or (row.cells[0].text,), "small" if is_small else "large" if is_large else "unknown")
     for cell in (cell for line in table.lines for cell in line if is_stated_average(cell)):
         if cell.row and cell not in table.counts and read_numbers(cell.text):
             words = split_words(cell.text[:CELL_CHARS_MAX])
@@ -217,11 +221,11 @@ def _sort_groups(tables: Sequence[OutputTable], few: int, budget: Budget) -> tup
     large: set[_Labels] = set()
     for table in tables:
         columns = [
-            Row((normalize_label(column[0][1].heading),), [cell for _, cell in column]) for column in table.columns
+            ((normalize_label(column[0][1].heading),), [cell for _, cell in column]) for column in table.columns
         ]
         own_small: set[_Labels] = set()
         own_large: set[_Labels] = set()
-        for labels, cells in (*table.rows, *columns):
+        for labels, cells in (*((row.names, row.cells) for row in table.rows), *columns):
             budget.spend(1 + len(cells))
             counts = [cell for cell in cells if cell in table.counts or cell in table.masks]
             named = list(filter(_is_called_count, counts))

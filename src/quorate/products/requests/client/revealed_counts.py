@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 from itertools import accumulate, combinations, product
 from statistics import median
@@ -55,6 +56,45 @@ def find_revealed(
             budget.spend(1)
             if other is not table and table.counts and other.counts:
                 yield from _find_differences(table, other, few, budget)
+        yield from _subtract_by_labels(table, everything, few, budget)
+
+
+def _subtract_by_labels(
+    table: OutputTable, everything: Sequence[OutputTable], few: int, budget: Budget
+) -> Iterator[Finding]:
+    """Yield the hidden counts that follow from a count elsewhere, whose row has no label that contradicts theirs."""
+    labels = {name for row in table.rows for name in row.names if not TOTAL.search(split_words(name))}
+    for column in table.columns:
+        hidden = [(row, cell) for row, cell in column if cell in table.masks or is_hidden(cell.text)]
+        rare = {text for text, times in Counter(cell.text for _, cell in hidden).items() if times <= 3}
+        shown = [(row, table.counts[cell][0]) for row, cell in column if cell in table.counts]
+        for row, cell in hidden:
+            if cell not in table.masks and not (shown and cell.text in rare):
+                continue
+            budget.spend(sum(1 + len(other.rows) + len(other.counts) // 10 for other in everything))
+            foreign = labels - set(row.names)
+            totals = {
+                other.counts[one][0]
+                for other in everything
+                for there in other.rows
+                if foreign.isdisjoint(there.names) and (other is not table or there.names != row.names)
+                for one in there.cells
+                if one in other.counts and (other is not table or one.key == cell.key)
+            }
+            sums = _sum_neighbours(table, row, cell, [one for one in shown if one[1] not in totals], budget) if totals else set()
+            if any(part + rest in totals and (part % 5 or rest % 5) for part in sums - totals - {0} for rest in range(1, few + 1)):
+                yield Finding("revealed", cell, "a total with the same labels, minus the other counts, gives this count")
+
+
+def _sum_neighbours(table: OutputTable, row: Row, mask: Cell, shown: list[tuple[Row, int]], budget: Budget) -> set[int]:
+    """Return the sums of the counts beside a mask, and of those in its column that share some of its labels."""
+    budget.spend(2 * len(shown) + len(row.cells) + 4 ** len(row.names) // 10)
+    shared: Counter[frozenset[str]] = Counter()
+    for other, count in shown:
+        shared[frozenset(other.names).intersection(row.names)] += count
+    sums = {sum(count for names, count in shared.items() if names >= common) for common in shared}
+    beside = [table.counts.get(cell, [0])[0] for cell in row.cells]
+    return sums | {sum(beside), *accumulate(beside[row.cells.index(mask) :: -1])}
 
 
 def _list_series(table: OutputTable, budget: Budget) -> Iterator[_Series]:
@@ -91,7 +131,7 @@ def _build_series(table: OutputTable, name: tuple[str, ...], cells: Sequence[tup
         # A name such as "total cholesterol" is not enough to make a total.
         if cell in named and (table.counts[cell][0] > largest or TOTAL.fullmatch(split_words(title))):
             series.totals[table.counts[cell][0]] = cell
-        elif cell in table.counts or is_hidden(cell.text):
+        elif cell in table.counts or cell in table.masks or is_hidden(cell.text):
             series.parts.append(cell)
     return series
 
@@ -112,12 +152,13 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
         return next((total for total in near if total in totals and (total % 5 or not is_rounded)), 0)
 
     masks = [at for at, cell in enumerate(series.parts) if cell in table.masks]
+    dashes = [at for at, cell in enumerate(series.parts) if cell.text and cell not in table.counts]
     said = "a total minus the other counts gives a small count that is not shown"
     if visible in series.totals and len(series.totals) == 1 and not masks:
         return
     if len(counts) > 1 and (total := find_total(visible, series.totals)):
         yield from (
-            Finding("revealed", cell, said) for cell in [series.parts[at] for at in masks] or [series.totals[total]]
+            Finding("revealed", cell, said) for cell in [series.parts[at] for at in masks or dashes] or [series.totals[total]]
         )
     elif (masks or (len(hidden) == 1 and not series.name)) and find_total(visible, known):
         said = "the total of another section or output, minus the other counts, gives this count"
@@ -126,7 +167,6 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
         # A column may list several variables without a gap, and its total may have any name.
         sums = [0, *accumulate(counts)]
         totals = {*series.totals, max(counts)}
-        dashes = [at for at, cell in enumerate(series.parts) if cell.text and cell not in table.counts]
         for at in masks or (dashes if len(dashes) == 1 else []):
             runs = product(sums[max(at - _RUN_MAX, 0) : at + 1], sums[at + 1 : at + _RUN_MAX])
             if any(find_total(part, totals) for part in {end - start for start, end in runs} - {0}):
@@ -136,7 +176,7 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
 def _find_by_example(table: OutputTable, column: _Column, few: int, budget: Budget) -> Iterator[Finding]:
     """Yield the hidden counts that follow from the rest of their row in the same way as the nearest visible counts."""
     for at, (row, cell) in enumerate(column):
-        if not is_hidden(cell.text):
+        if not (cell in table.masks or is_hidden(cell.text)):
             continue
         budget.spend(2 * _RUN_MAX)
         near = [pair for pair in column[max(at - _RUN_MAX, 0) : at + _RUN_MAX] if pair[1] in table.counts]
@@ -174,7 +214,7 @@ def _find_by_share(table: OutputTable, groups: Sequence[Sequence[tuple[str, Cell
         ]
         for name, cell in group if len(sizes) == 1 and sizes[0] > few else ():
             kind = _SHARE.search(f"{cell.text[-1:]} {split_words(name)}")
-            if not kind or not (shares := read_numbers(cell.text)):
+            if not kind or re.search("coef|diff|change|effect", name, re.I) or not (shares := read_numbers(cell.text)):
                 continue
             scale = sizes[0] / (100 if kind[1] else 1)
             count = Number(shares[0].value * scale, shares[0].error * scale if shares[0].value else 0)

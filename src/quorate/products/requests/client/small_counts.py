@@ -6,30 +6,31 @@ An integer is taken for a count unless something speaks against that, because a 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, NUMBER, SHARE, Cell, is_numeric, split_words
 
-COUNT_WORDS = re.compile(r"\b(n|count|counts|freq|frequency|num|number|numerator|denominator|events?|obs|observed)\b")
+COUNT_WORDS = re.compile(r"\b(n|count|counts|freq|frequency|num|number|numerator|denominator|events?|n?obs|observed)\b")
 _MEASURE_WORDS = re.compile(
     r"%|\b(percent\w*|pct|perc|prop\w*|rates?|ratio|mean|average|avg|median|sd|std|se|iqr|min|max|minimum|maximum|qu"
-    r"|[pq]\d+|hr|ci|[lu]ci|(?<!population )estimate|coef\w*|p ?val\w*|df|degrees|iterations?|columns|signif|tibble)\b"
+    r"|[pq]\d+|hr|ci|[lu]ci|(?<!population )estimate|coef\w*|p ?val\w*|df|degrees|parameter"
+    r"|iterations?|columns|signif|tibble)\b"
 )
 _KEY_WORDS = re.compile(
     r"(\b(id|index|age|sex|year|month|week|day|time|period|rank|step|model|fold|table|figure|version|seed|imd|wave|sort)"
     r"|group|levels?|category|\bcat|band|\bcode|[nr]tile|decile)$"
 )
+_PEOPLE = r"patients?|persons?|people|cases?|deaths?|events?|observations?|records?|participants?"
 _INTEGER = r"(\d{1,3}(?:,\d{3}){1,5}|\d{1,18}+)"
 _BARE = re.compile(rf"{_INTEGER}(?:\.0++)?\*?")
 _ESTIMATE = re.compile(r"-?\d*+\.\d++ *+[(\[]")
-_BESIDE_SHARE = re.compile(rf"^{_INTEGER}(?:\.0)? *+(?:\[.*?\] *+)?{SHARE}|% *+\({_INTEGER}\)|\[{_INTEGER}\]")
+_BESIDE_SHARE = re.compile(rf"^{_INTEGER}(?:\.0)? *+(?=(?:\[.*?\] *+)?{SHARE})|% *+\({_INTEGER}\)|\[{_INTEGER}\]")
 STATED = re.compile(
     rf"^{_INTEGER} ?/ ?\d[\d.,]*+(?![/\w-])|(?<![\w.,/-]){_INTEGER}(?:/\d\d++(?![/\w-])| (?:out )?of \d)"
     rf"|\b(?:n|count) ?[=:] ?{_INTEGER}(?!\.\d)"
-    rf"|(?<![\w.,<>=≤-]){_INTEGER} (?:patients?|persons?|people|cases?|deaths?|events?|observations?"
-    r"|rows?(?! x \d)|records?|participants?)\b",
+    rf"|(?<![\w.,<>=≤-]){_INTEGER} (?:{_PEOPLE}|rows?(?! x \d))\b",
     re.I,
 )
 
@@ -40,13 +41,26 @@ def find_counts(cells: Sequence[Cell]) -> Iterator[tuple[Cell, list[int]]]:
     ends = {cell.row: cell.column for cell in cells if is_numeric(cell.text)}
     for cell in cells:
         columns[cell.key].append(cell)
+    headings = {cell.heading: cell.column for cell in cells}
+    first_count = min((at for name, at in headings.items() if COUNT_WORDS.search(split_words(name))), default=0)
+    is_model = any(re.search(r"\b(estimate|coef|hr)\b", split_words(name)) for name in headings)
     follows_counts = False
     for column in sorted(columns.values(), key=lambda column: column[-1].column):
         has_counts = _has_counts(column, ends, follows_counts)
+        has_counts &= not ((is_model or column[-1].column < first_count) and _has_codes(column))
         follows_counts |= has_counts
+        is_whole = all(cell.text.isdigit() for cell in column[1:]) and len(column) > 2
         for cell in column:
-            if counts := _read_counts(cell, has_counts):
+            if counts := _read_counts(cell, has_counts, is_whole):
                 yield cell, counts
+
+
+def _has_codes(column: Sequence[Cell]) -> bool:
+    """Return whether a column is an unnamed first one, or only repeats a few numbers and is not named after people."""
+    heading = split_words(column[-1].heading)
+    repeats = Counter(cell.text for cell in column if cell.text.isdigit() and cell.text != "0")
+    is_repeated = min(repeats.values(), default=0) > 3 and not re.search(f"{_PEOPLE}|{COUNT_WORDS.pattern}", heading)
+    return is_repeated or (column[-1].column == 1 and not heading)
 
 
 def _has_counts(column: Sequence[Cell], ends: dict[int, int], follows_counts: bool) -> bool:
@@ -64,7 +78,10 @@ def _has_counts(column: Sequence[Cell], ends: dict[int, int], follows_counts: bo
     # Ratios and probabilities are often exactly 0 or 1, so those values prove nothing.
     if fractions > 2 * sum(value > 1 for value in integers):
         return False
-    if _MEASURE_WORDS.search(heading) or _KEY_WORDS.search(heading):
+    # A phrase such as "seen the same day" or "women in group" only ends like the name of a key.
+    is_key = _KEY_WORDS.search(heading) and not (heading.count(" ") > 1 and max(integers) > 12)
+    are_years = len(integers) > 2 and all(1980 < value < 2040 for value in integers)
+    if _MEASURE_WORDS.search(heading) or is_key or are_years:
         return bool(COUNT_WORDS.search(heading))
     # Codes stand to the left of the numbers that they label.
     if follows_counts or 2 * sum(cell.column < ends[cell.row] for cell in numbers) <= len(numbers):
@@ -80,14 +97,16 @@ def _has_counts(column: Sequence[Cell], ends: dict[int, int], follows_counts: bo
     return not (len(steps) >= min(numbers[0].column, 2) and is_dense and in_order >= 0.8 * len(steps))
 
 
-def _read_counts(cell: Cell, has_counts: bool) -> list[int]:
+def _read_counts(cell: Cell, has_counts: bool, is_whole: bool) -> list[int]:
     """Return the counts in a cell. `has_counts` decides about a bare integer whose row does not say what it is."""
     label = split_words(cell.label)
     heading = split_words(cell.heading)
     found = list(STATED.finditer(cell.text))
     if bare := _BARE.fullmatch(cell.text):
         is_other = _MEASURE_WORDS.search(label) or (not heading and cell.column == 2 and _KEY_WORDS.search(label))
-        is_count = has_counts and (not is_other or COUNT_WORDS.search(heading))
+        # Among whole numbers, a long label names a group even if it has the word for a statistic.
+        is_group = is_whole and heading and label.count(" ") > 1
+        is_count = has_counts and (is_group or not is_other or COUNT_WORDS.search(heading))
         if is_count or (label in ("n", "count", "observed") and not _MEASURE_WORDS.search(heading)):
             found.append(bare)
     elif not re.search(r"\b(mean|median|sd)\b", f"{label} {heading}") or "%" in cell.text:
