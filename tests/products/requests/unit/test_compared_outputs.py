@@ -170,3 +170,48 @@ def test_what_could_not_be_compared_is_said():
 def test_a_comparison_that_is_cut_short_says_so(monkeypatch, limit):
     monkeypatch.setattr(output_checks, limit, 5)
     assert "too much to compare" in check(MASKED).not_checked
+
+
+@pytest.mark.parametrize("mask", ["‡", "too few", "1 to 4", "(D)", "-99"])
+def test_any_text_among_counts_may_be_a_mask(mask):
+    assert locate(check(f"grade,n\nsevere,{mask}\nmild,32\nTotal,33\n")) == {("revealed", 2)}
+    assert locate(check(f"ward,home,moved,total\neast,32,{mask},33\n")) == {("revealed", 2)}
+    rows = f"ward,home,moved,beds\neast,32,{mask},80\nwest,41,12,90\n"
+    assert locate(check(rows, "ward,left\neast,33\nwest,53\n")) == {("revealed", 2)}
+    assert not check(rows, "ward,left\neast,53\nwest,33\n").flags
+
+
+FIT = "term,estimate,se\ndose,0.31,0.12\nsmoker,0.52,0.21\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "rule", "rows"),
+    [
+        (FIT + "One waited 412 days and another only 12,,\n", "extreme", {4}),
+        (FIT + "Ages seen,19 to 94,\n", "extreme", {4}),
+        (FIT + "Thinnest,14.2,\nFattest,61.5,\n", "extreme", {4, 5}),
+        ("ward,staymin,staymax\na,12,80\nb,14,95\n", "extreme", {2, 3}),
+        ("ward,age from,age to\na,19,80\nb,24,95\n", "extreme", {2, 3}),
+        ("ward,ages\na,19-80\nb,24-95\n", "extreme", {2, 3}),
+        ("ward,sent home next day\na,40\nb,3\n", "small-count", {3}),
+        ("ward,admitted [died]\na,400 [3] (12.5)\n", "small-count", {2}),
+        (FIT + "95% CI,0.11 to 0.54,\nStudy,2015-2021,\n", "", ()),
+        (FIT + "Counts of 1 to 7 are redacted,,\n", "", ()),
+        ("ward,age from,age to\na,20,39\nb,40,59\n", "", ()),
+        ("term,odds,odds_lo,odds_hi\na,2.2,1.1,4.4\nb,2.4,1.2,4.8\n", "", ()),
+        (",drug,n\n14,a,90\n3,b,80\n9,c,70\n", "", ()),
+        ("ward,doses,n\na,3,90\nb,3,80\nc,3,70\nd,3,60\n", "", ()),
+        ('{"n": 30, "unit": "days", "mean": 12.5}', "", ()),
+    ],
+)
+def test_the_form_of_a_table_tells_people_from_intervals_and_codes(text, rule, rows):
+    assert locate(check(text)) == {(rule, row) for row in rows}
+
+
+def test_a_note_with_an_unread_number_says_so():
+    assert "within its text" in check("ward,n\na,40\nb,50\nOne of them weighed 212 kg,\n").not_checked
+
+
+def test_a_small_group_is_matched_wherever_its_labels_stand():
+    sizes = "grade,ward,women in group\nmild,east,30\nsevere,east,1\n"
+    assert locate(check("ward,score,grade\neast,2.5,mild\neast,14,severe\n", sizes)) == {("small-group", 3)}

@@ -1,12 +1,22 @@
-"""Finds the lowest and highest values of individuals by their form: as a pair in a note, a cell, two columns or rows."""
+"""Finds the lowest and highest values of individuals by their form: a pair in a note, a cell, two columns or rows."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from itertools import chain, pairwise
 
-from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_hidden, is_numeric, split_words
+from quorate.products.requests.client.output_cells import (
+    CELL_CHARS_MAX,
+    NUMBER,
+    Cell,
+    Lines,
+    is_hidden,
+    is_numeric,
+    split_words,
+)
 from quorate.products.requests.client.output_tables import Budget, Finding, OutputTable, read_numbers
 from quorate.products.requests.client.personal_statistics import names_extreme
 from quorate.products.requests.client.small_counts import STATED
@@ -14,96 +24,126 @@ from quorate.products.requests.client.small_counts import STATED
 _OF_MANY = re.compile(
     r"\b([lu]?c[rl]?i\d*|conf|confidence|credible|9[059]|iqr?|q[13]|\w+tiles?|mean|median|sd|se|bands?|categor\w+)\b"
 )
-_LOW = re.compile(r"\b(lo|low|lower|least|bottom|floor|from|first|mn|young|best)\b|\bmin|min\b")
-_HIGH = re.compile(r"\b(hi|high|upper|most|top|peak|ceiling|to|last|mx|old|worst)\b|\bmax|max\b")
-_PAIR = re.compile(r"[\[(]?\W?\d[\d.,]*+ ?[a-z]{0,6}? ?(?:[-–—~;…→|]++|\.\.+|to|through|and|(?<=, )) ?\W?\d[\d.,]*+\D*+")
-# These numbers are years, percentages, thresholds, references and the statistics of many people.
+_END = re.compile(
+    r"\b(lo|hi|low(er)?|high|upper|least|most|bottom|top|nadir|peak|floor|ceiling|from|to|first|last|mn|mx|best|worst"
+    r"|poorest|richest)\b|\b(min|max)|(min|max)\b"
+)
+_PAIR = re.compile(
+    r"(from |\W{0,2})\d[\d.,]* ?[a-z%]{0,6} ?([-–—~;…→|]++|\.\.+|to|through|and|,(?!\d{3})) ?\W?\d[\d.,]*+\D*+"
+)
+# These numbers are dates, thresholds, references, methods and the statistics of many people.
 _EXPLAINED = re.compile(
-    r"\b(19|20)\d\d\b[\d/-]*+|[\d.]++ ?(%|th\b|=)|([<>≤≥]=?|==|[a-z]-|\b(table|figure|model|per|nearest)) ?[\d.,]++"
-    r"|\b(ci|iqr|interval|\w+tiles?|mean|average|median|sd|se|counts?)\b\D{0,30}\d([\d.,–± -]|to|and)*+",
-    re.I,
+    r"(\d\d? [JFMASOND][a-z]++ |\d\d?, |\d\d?/\d\d?/)?\b(19|20)\d\d\b[\d/-]*+|\b95 ?%"
+    r"|[\d,]*+ ?\([\d.]++%\)|\d[\d.]*+ ?(th\b|=|-[a-z])"
+    r"|(?i:([<>≤≥]=?|==|[a-z]-|\b(table|figure|model|wave|per|nearest)) ?[\d.,]++"
+    r"|\b(mean|average|median|sd|se)\b[^\d;]{0,30}[\d.]++|.*\b(redact|suppress|round)ed\b.*"
+    r"|\b(ci|iqr|interval|\w+tiles?|groups|bands|categories)\b[^\d;:]{0,12}:?([\d.,–± -]|to|and)++)"
 )
 
 
 def find_ranges(tables: Sequence[OutputTable], budget: Budget) -> Iterator[Finding]:
     """Yield the pairs of a low and a high value that are not confidence intervals, quartiles, periods or bands."""
     for table in tables:
-        lines = [line for cells in table.lines if (line := [cell for cell in cells if not is_hidden(cell.text)])]
+        filled = ([cell for cell in line if not is_hidden(cell.text) or _read_pair(cell.text)] for line in table.lines)
+        lines = list(filter(None, filled))
         budget.spend(3 * sum(map(len, lines)))
         found = chain(_find_in_notes(lines), _find_in_columns(lines, budget), _find_in_rows(lines))
         yield from (Finding("extreme", cell, "this seems to be a minimum or maximum") for cell in found if cell.row)
 
 
 def _read_values(text: str) -> list[float]:
-    return [number.value for number in read_numbers(re.sub(r"\.\.+|--", " ", text[:CELL_CHARS_MAX]))]
+    return [number.value for number in read_numbers(re.sub(r"\.\.+|--|,(?=[\d.]++\])", " ", text[:CELL_CHARS_MAX]))]
 
 
 def _name_line(line: Sequence[Cell]) -> str:
     return " ".join(cell.text[:CELL_CHARS_MAX] for cell in line[:30] if not is_numeric(cell.text))
 
 
-def _find_in_notes(lines: Sequence[list[Cell]]) -> Iterator[Cell]:
-    """Yield the sentences that have an extreme, or two unexplained numbers that are not joined as those of a band are."""
+def _find_in_notes(lines: Lines) -> Iterator[Cell]:
+    """Yield the sentences that have an extreme, or two unexplained numbers that lie far apart."""
     for line in lines:
         if len(line) <= 3 and not any(is_numeric(cell.text) for cell in line[1:]):
             text = _EXPLAINED.sub(" ", STATED.sub(" ", _name_line(line)))
             values = _read_values(text)
             words = max(len(re.findall(r"\b[^\W\d]{2,}", cell.text[:CELL_CHARS_MAX])) for cell in line)
-            is_pair = any(0 <= 1.2 * low < high for low, high in pairwise(values)) and max(values) > 5
-            if words > 2 and values and (names_extreme(text) or (is_pair and (words > 4 or line is lines[-1]))):
+            # A short text within a table heads a section, such as an age band.
+            is_footer = line is lines[-1] and len(lines) > 1 and sum(not is_numeric(cell.text) for cell in line) == 1
+            is_pair = len(set(values)) > 1 and 1.1 * min(values) < max(values) and not set(values) <= set(range(6))
+            if values and words > (0 if is_footer else 3) and (is_pair or names_extreme(text)):
                 yield line[-1]
 
 
-def _find_in_columns(lines: Sequence[list[Cell]], budget: Budget) -> Iterator[Cell]:
-    """Yield the pairs that stand in one cell or in two adjacent cells."""
-    pairs: dict[int | str, list[tuple[float, float, Cell, bool]]] = {}
-    numeric = {cell.key for line in lines for cell in line if is_numeric(cell.text.lstrip("[")) or "(" in cell.text[1:]}
-    has_headings = any(cell.heading for line in lines for cell in line)
-    for line in lines:
-        name = split_words(_name_line([cell for cell in line if not _PAIR.fullmatch(cell.text)]))
-        for before, cell in pairwise(line):
-            is_joined = bool(_PAIR.fullmatch(cell.text)) and (line is not lines[0] or not has_headings)
-            if not (is_joined or (is_numeric(cell.text) and _are_opposites(before.heading, cell.heading))):
-                continue
-            ends = _read_values(cell.text if is_joined else f"{before.text} {cell.text}")
-            if len(ends) != 2 or 1900 < ends[0] <= ends[1] < 2100 or re.fullmatch(r"[01]\D+(\d|10)", cell.text):
-                continue  # This is a period, or a mask such as 1-5.
-            budget.spend(len(line))
-            low, high = ends
-            others = [one for one in line if one is not cell and (is_joined or one is not before)]
-            middles = ((low + high) / 2, abs(low * high) ** 0.5)
-            values = (value for one in others if is_numeric(one.text) for value in _read_values(one.text)[:1])
-            is_centred = any(abs(value - middle) <= (high - low) / 10 for value in values for middle in middles)
-            if not is_joined and re.search(r"max|\w{3}est\b", split_words(cell.heading)):
-                yield cell
-            elif is_joined and cell.key in numeric and not any(is_numeric(one.text) for one in others[1:]):
-                yield from [cell] if low < high and name and not _OF_MANY.search(name) else []
-            elif not _OF_MANY.search(split_words(cell.heading or name)):
-                pairs.setdefault(cell.key, []).append((low, high, cell, is_centred or low > high))
-    for column in pairs.values():
-        # Bands follow one another, and a confidence interval has its estimate in the middle.
-        spans = sorted({(low, high) for low, high, *_ in column})
-        overlaps = sum(later[0] < earlier[1] for earlier, later in pairwise(spans))
-        if overlaps > 0.8 * (len(spans) - 1) and 2 * sum(is_other for *_, is_other in column) < len(column):
-            yield from (cell for _, _, cell, _ in column)
+@lru_cache(4096)
+def _read_pair(text: str) -> list[float]:
+    """Return the ends of a text such as "19 to 94", unless it is a period, two similar codes or a mask such as 1-5."""
+    ends = _read_values(text) if _PAIR.fullmatch(text[:CELL_CHARS_MAX]) else []
+    is_pair = len(ends) == 2 and 1.1 * ends[0] < ends[1]
+    return ends if is_pair and not (ends[0] in (0, 1) and ends[1] in range(11)) else []
 
 
-def _find_in_rows(lines: Sequence[list[Cell]]) -> Iterator[Cell]:
-    """Yield the plain numbers of two adjacent rows that are named as opposite ends."""
+def _overlap(pairs: Iterable[list[float]]) -> bool:
+    """Return whether intervals overlap, which bands do not."""
+    spans = sorted(set(map(tuple, pairs)))
+    return sum(later[0] < earlier[1] for earlier, later in pairwise(spans)) >= 0.8 * (len(spans) - 1)
+
+
+def _has_middle(line: Sequence[Cell], low: float, high: float) -> bool:
+    """Return whether a row has a number at the arithmetic or geometric middle of an interval."""
+    middles = ((low + high) / 2, abs(low * high) ** 0.5)
+    values = (value for cell in line for value in _read_values(cell.text)[:1] if low < value < high)
+    return any(abs(value - middle) <= (high - low) / 10 for value in values for middle in middles)
+
+
+def _is_certain(name: str) -> bool:
+    return "max" in name.lower() or names_extreme(name)
+
+
+def _find_in_columns(lines: Lines, budget: Budget) -> Iterator[Cell]:
+    """Yield the columns of pairs, and pairs of columns, that have no estimate in the middle of their intervals."""
+    columns: dict[int | str, dict[Cell, list[float]]] = {}
+    centred = set()
+    for line, before, cell in ((line, *pair) for line in lines for pair in pairwise(line)):
+        is_split = is_numeric(cell.text) and "(" not in cell.text and _are_opposites(before.heading, cell.heading)
+        ends = _read_pair(f"{before.text} to {cell.text}" if is_split else cell.text)
+        if is_split and _is_certain(cell.heading):
+            yield cell
+        elif ends and cell.heading and not _OF_MANY.search(split_words(f"{cell.label} {cell.heading}")):
+            budget.spend(4 * len(line))
+            columns.setdefault(cell.key, {})[cell] = ends
+            if _has_middle(line, *ends):
+                centred.add(cell)
+    for column in columns.values():
+        is_varied = len(set(map(tuple, column.values()))) > 1
+        if is_varied and _overlap(column.values()) and 2 * len(centred.intersection(column)) < len(column):
+            yield from column
+
+
+def _find_in_rows(lines: Lines) -> Iterator[Cell]:
+    """Yield a row with pairs in the place of numbers, and the numbers of two adjacent rows that are named as opposite ends."""
+    paired = Counter(cell.key for line in lines for cell in line if _read_pair(cell.text))
+    numeric = Counter(cell.key for line in lines for cell in line if is_numeric(cell.text) or "(" in cell.text[1:])
     for upper, lower in pairwise(lines):
-        first, second = _name_line(upper), _name_line(lower)
-        if _are_opposites(first, second) and not _OF_MANY.search(split_words(second)):
-            cells = [cell for cell in (*upper[1:], *lower[1:]) if is_numeric(cell.text)]
-            if not any(re.search(r"[(%±]", cell.text) for cell in cells):
-                # "Low income" and "High income" are groups, which the word at the start tells from "income, low".
-                yield from cells if not re.match(r"(low|lower|least|young|first)\b", split_words(first)) else ()
+        pairs = {cell: ends for cell in lower[1:] if (ends := _read_pair(cell.text))}
+        first, second = _name_line(upper), _name_line([cell for cell in lower if cell not in pairs])
+        if not second or _OF_MANY.search(split_words(second)):
+            continue
+        is_odd = any(paired[cell.key] <= numeric[cell.key] + (lower is lines[-1]) for cell in pairs)
+        if is_odd and _overlap(pairs.values()) and not any(is_numeric(cell.text) for cell in lower[1:]):
+            yield from pairs
+        elif _are_opposites(first, second):
+            lows, highs = ([cell for cell in line[1:] if NUMBER.fullmatch(cell.text)] for line in (upper, lower))
+            # Rows such as "Low income" and "High income" are groups, unless they are appended and always ascend.
+            ascends = all(_read_pair(f"{low.text} to {high.text}") for low, high in zip(lows, highs, strict=False))
+            if (_is_certain(second) and not re.match("(?i)lowest|highest", second)) or (lower is lines[-1] and ascends):
+                yield from lows + highs
 
 
+@lru_cache(4096)
 def _are_opposites(first: str, second: str) -> bool:
     """Return whether two names differ as "age_lo" and "age_hi" do, or have different superlatives."""
     low, high = split_words(first), split_words(second)
-    if names_extreme(first) and names_extreme(second):
-        own = (set(one.split()) - set(other.split()) for one, other in ((low, high), (high, low)))
-        return all(any(word.endswith("est") and names_extreme(word) for word in words) for words in own)
-    stem = _LOW.sub("", low, 1)
-    return bool(stem) and stem not in (low, high) and stem == _HIGH.sub("", high, 1)
+    own = (set(one.split()) - set(other.split()) for one, other in ((low, high), (high, low)))
+    if all(any(word.endswith("est") and names_extreme(word) for word in words) for words in own):
+        return True
+    stem = _END.sub("", low)
+    return low != high and stem not in ("", low, high) and stem == _END.sub("", high)

@@ -20,7 +20,7 @@ from quorate.products.requests.client.small_counts import COUNT_WORDS, find_coun
 
 AVERAGE_WORDS = re.compile(r"\b(mean|average|avg|median)\b")
 # These are bounds of p-values, large numbers, reference groups and repeated headings.
-_NO_MASK = re.compile(r"^[^(]*(\.\d|\d{3})|^\W?(ref|reference|n|count|mean)\b[^\d.]*+$", re.I)
+_NO_MASK = re.compile(r"^[^(]*(\.\d|\d{3})|^\W?(ref|reference|n|count|mean)\b\W*+$", re.I)
 _LABELS_MAX = 6
 _NUMBER = re.compile(
     r"(?<![\w.])(?=-?\.?\d)(-?(?:[1-9]\d{0,2}(?:,\d{3}){1,5}(?!\d)|\d{0,18}))(?:[.,](\d++))?(?:e([-+]?\d\d?))?(?!\d)"
@@ -82,6 +82,10 @@ def _is_text(text: str) -> bool:
     return not (is_numeric(text) or is_hidden(text))
 
 
+def _may_mask(text: str) -> bool:
+    return bool(_is_text(text) or re.fullmatch(r"-99?|\([\w<]++\)", text)) and not _NO_MASK.search(text)
+
+
 class Row(NamedTuple):
     """The labels that name a row's group, and the cells that follow them. `names` also has its later texts."""
 
@@ -133,7 +137,9 @@ class OutputTable:
                 labels = labels[1:]  # pandas and R number the rows.
             elif labels and rows and rows[-1].cells and is_indented:
                 labels = rows[-1].labels[: -len(labels)] + labels
-            later = [normalize_label(cell.text) for cell in line[start:] if _is_text(cell.text) and cell.key not in numeric]
+            later = [
+                normalize_label(cell.text) for cell in line[start:] if _is_text(cell.text) and cell.key not in numeric
+            ]
             rows.append(Row(labels, line[start:], tuple(sorted((*labels, *later)[:_LABELS_MAX]))))
         return rows
 
@@ -152,8 +158,8 @@ class OutputTable:
         masks = set()
         for column in self.columns:
             has_counts = any(cell in self.counts and not cell.text[0].isalpha() for _, cell in column)
-            texts = {cell.text for _, cell in column if _is_text(cell.text) and cell not in self.counts}
-            texts = {text for text in texts if len(texts) <= 3 and not _NO_MASK.search(text)}
+            texts = {cell.text for _, cell in column if _may_mask(cell.text) and cell not in self.counts}
+            texts = texts if len(texts) <= 3 and (has_counts or column[0][1].heading) else set()
             for row, cell in column:
                 if (cell.text in texts or MASK.fullmatch(cell.text)) and (
                     has_counts

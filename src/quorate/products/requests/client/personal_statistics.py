@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import Literal, NamedTuple
 
-from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_numeric, split_words
+from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_hidden, is_numeric, split_words
 from quorate.products.requests.client.output_tables import (
     AVERAGE_WORDS,
     Budget,
@@ -20,7 +20,8 @@ from quorate.products.requests.client.real_tables import RealTable
 from quorate.products.requests.client.small_counts import COUNT_WORDS
 
 _EXTREME = re.compile(
-    r"\b(a?min|a?max|minim(um|a)|maxim(um|a)|range[ds]?|minmax|extrem(es|a)|p0|p100|latest|\w{3,}est(?<![rtuvwf]est)(?<!chest)(?<!modest)(?<!wealthiest)(?<!suggest)"
+    r"\b(a?min|a?max|minim(um|a)|maxim(um|a)|range[ds]?|minmax|extrem(es|a)|[pq](0|100)|(0|100)th|span|extent|rng"
+    r"|latest|\w{3,}est(?<![rtuvwf]est)(?<!chest)(?<!modest)(?<!wealthiest)(?<!suggest)"
     r"|(short|light|fast|great|hot|fit|fat|quie|swift)t?est|(s?low|few|new|narrow|brief)est)\b"
 )
 # These are minutes, and ranges and ranks that belong to many people.
@@ -129,7 +130,7 @@ def _is_named_extreme(cell: Cell, first: Cell, *, is_likely: bool, is_single: bo
     )
     labels = () if cell is first else (cell.label, first.text[:CELL_CHARS_MAX])
     for name in filter(names_extreme, (cell.heading, *labels)):
-        own = split_words(name)
+        own = re.sub(r"\b(span|extent|rng)\b", "range", split_words(name))
         if "range" in own and not _EXTREME.search(own.replace("range", "")):
             # A range in the first column names a group, such as an age band.
             is_extreme = not cell.heading or (len(read_numbers(text)) > 1 and "%" not in text and cell is not first)
@@ -163,9 +164,13 @@ def find_small_groups(
             yield from _judge_statistic(table, statistic, real, few, budget)
 
 
-def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels], few: int, budget: Budget) -> Iterator[_Statistic]:
+def _list_statistics(
+    table: OutputTable, small: set[_Labels], large: set[_Labels], few: int, budget: Budget
+) -> Iterator[_Statistic]:
     """Yield the numbers that are not plainly counts, except in rows that are already flagged for a small count."""
     flagged = {cell.row for cell in table.counts if table.is_small(cell, few)}
+    counted = {cell.key for cell in table.counts}
+    masks = {cell for cell in table.masks if cell.key in counted or is_hidden(cell.text)}
     sized = {cell.key for cell in table.counts if re.fullmatch("n|count", split_words(cell.label))}
     for row in table.rows:
         is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
@@ -179,16 +184,21 @@ def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels
             # JSON has no columns that would show whether 0.0 is a count.
             is_float = isinstance(cell.key, str) and "." in cell.text
             is_count = cell in table.counts and (_is_called_count(cell) or not (any(table.counts[cell]) or is_float))
-            if is_count or cell.row in flagged or not (is_numeric(cell.text) and read_numbers(cell.text)):
+            if (
+                is_count
+                or cell in table.masks
+                or cell.row in flagged
+                or not (is_numeric(cell.text) and read_numbers(cell.text))
+            ):
                 continue
             heading = (normalize_label(cell.heading),)
             is_small = (is_row_small and not is_counted) or heading in small
-            is_small |= before in table.masks and bool(AVERAGE_WORDS.search(split_words(cell.heading)))
+            is_small |= before in masks and bool(AVERAGE_WORDS.search(split_words(cell.heading)))
             is_sized = (
                 has_size or cell.key in sized or heading in large or re.search(r"\bn ?=", heading[0] + " " + cell.text)
             )
             is_large = is_sized and heading[0] not in ("first", "last")
-            yield _Statistic(cell, row.labels or (row.cells[0].text,), "small" if is_small else "large" if is_large else "unknown")
+            yield _Statistic(cell, row.labels, "small" if is_small else "large" if is_large else "unknown")
     for cell in (cell for line in table.lines for cell in line if is_stated_average(cell)):
         if cell.row and cell not in table.counts and read_numbers(cell.text):
             words = split_words(cell.text[:CELL_CHARS_MAX])
@@ -220,9 +230,7 @@ def _sort_groups(tables: Sequence[OutputTable], few: int, budget: Budget) -> tup
     small: set[_Labels] = set()
     large: set[_Labels] = set()
     for table in tables:
-        columns = [
-            ((normalize_label(column[0][1].heading),), [cell for _, cell in column]) for column in table.columns
-        ]
+        columns = [((normalize_label(column[0][1].heading),), [cell for _, cell in column]) for column in table.columns]
         own_small: set[_Labels] = set()
         own_large: set[_Labels] = set()
         for labels, cells in (*((row.names, row.cells) for row in table.rows), *columns):

@@ -81,9 +81,19 @@ def _subtract_by_labels(
                 for one in there.cells
                 if one in other.counts and (other is not table or one.key == cell.key)
             }
-            sums = _sum_neighbours(table, row, cell, [one for one in shown if one[1] not in totals], budget) if totals else set()
-            if any(part + rest in totals and (part % 5 or rest % 5) for part in sums - totals - {0} for rest in range(1, few + 1)):
-                yield Finding("revealed", cell, "a total with the same labels, minus the other counts, gives this count")
+            sums = (
+                _sum_neighbours(table, row, cell, [one for one in shown if one[1] not in totals], budget)
+                if totals
+                else set()
+            )
+            if any(
+                part + rest in totals and (part % 5 or rest % 5)
+                for part in sums - totals - {0}
+                for rest in range(1, few + 1)
+            ):
+                yield Finding(
+                    "revealed", cell, "a total with the same labels, minus the other counts, gives this count"
+                )
 
 
 def _sum_neighbours(table: OutputTable, row: Row, mask: Cell, shown: list[tuple[Row, int]], budget: Budget) -> set[int]:
@@ -158,7 +168,8 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
         return
     if len(counts) > 1 and (total := find_total(visible, series.totals)):
         yield from (
-            Finding("revealed", cell, said) for cell in [series.parts[at] for at in masks or dashes] or [series.totals[total]]
+            Finding("revealed", cell, said)
+            for cell in [series.parts[at] for at in masks or dashes] or [series.totals[total]]
         )
     elif (masks or (len(hidden) == 1 and not series.name)) and find_total(visible, known):
         said = "the total of another section or output, minus the other counts, gives this count"

@@ -104,8 +104,8 @@ def _read_counts(cell: Cell, has_counts: bool, is_whole: bool) -> list[int]:
     found = list(STATED.finditer(cell.text))
     if bare := _BARE.fullmatch(cell.text):
         is_other = _MEASURE_WORDS.search(label) or (not heading and cell.column == 2 and _KEY_WORDS.search(label))
-        # Among whole numbers, a long label names a group even if it has the word for a statistic.
-        is_group = is_whole and heading and label.count(" ") > 1
+        # Among whole numbers, a long or distant label names a group even if it has the word for a statistic.
+        is_group = is_whole and heading and (label.count(" ") > 1 or cell.column > 4)
         is_count = has_counts and (is_group or not is_other or COUNT_WORDS.search(heading))
         if is_count or (label in ("n", "count", "observed") and not _MEASURE_WORDS.search(heading)):
             found.append(bare)
