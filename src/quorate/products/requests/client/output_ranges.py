@@ -29,14 +29,14 @@ _END = re.compile(
     r"|poorest|richest)\b|\b(min|max)|(min|max)\b"
 )
 _PAIR = re.compile(
-    r"(from |\W{0,2})\d[\d.,]* ?[a-z%]{0,6} ?([-–—~;…→|]++|\.\.+|to|through|and|,(?!\d{3})) ?\W?\d[\d.,]*+\D*+"
+    r"(from |\W{0,2})\d[\d.,]{0,20} ?[a-z%]{0,6} ?([-–—~;…→|]++|\.\.+|to|through|and|,(?!\d{3})) ?\W?\d[\d.,]*+\D*+"
 )
 # These numbers are dates, thresholds, references, methods and the statistics of many people.
 _EXPLAINED = re.compile(
     r"(\d\d? [JFMASOND][a-z]++ |\d\d?, |\d\d?/\d\d?/)?\b(19|20)\d\d\b[\d/-]*+|\b95 ?%"
-    r"|[\d,]*+ ?\([\d.]++%\)|\d[\d.]*+ ?(th\b|=|-[a-z])"
+    r"|[\d,]{0,20}+ ?\([\d.]++%\)|\d[\d.]{0,20}+ ?(th\b|=|-[a-z])"
     r"|(?i:([<>≤≥]=?|==|[a-z]-|\b(table|figure|model|wave|per|nearest)) ?[\d.,]++"
-    r"|\b(mean|average|median|sd|se)\b[^\d;]{0,30}[\d.]++|.*\b(redact|suppress|round)ed\b.*"
+    r"|\b(mean|average|median|sd|se)\b[^\d;]{0,30}[\d.]++|^.*\b(redact|suppress|round)ed\b.*"
     r"|\b(ci|iqr|interval|\w+tiles?|groups|bands|categories)\b[^\d;:]{0,12}:?([\d.,–± -]|to|and)++)"
 )
 
@@ -91,7 +91,7 @@ def _has_middle(line: Sequence[Cell], low: float, high: float) -> bool:
     """Return whether a row has a number at the arithmetic or geometric middle of an interval."""
     middles = ((low + high) / 2, abs(low * high) ** 0.5)
     values = (value for cell in line for value in _read_values(cell.text)[:1] if low < value < high)
-    return any(abs(value - middle) <= (high - low) / 10 for value in values for middle in middles)
+    return any(abs(value - middle) <= (high - low) / 16 for value in values for middle in middles)
 
 
 def _is_certain(name: str) -> bool:
@@ -102,7 +102,7 @@ def _find_in_columns(lines: Lines, budget: Budget) -> Iterator[Cell]:
     """Yield the columns of pairs, and pairs of columns, that have no estimate in the middle of their intervals."""
     columns: dict[int | str, dict[Cell, list[float]]] = {}
     centred = set()
-    for line, before, cell in ((line, *pair) for line in lines for pair in pairwise(line)):
+    for line, before, cell in ((cells, *pair) for cells in lines for pair in pairwise(cells)):
         is_split = is_numeric(cell.text) and "(" not in cell.text and _are_opposites(before.heading, cell.heading)
         ends = _read_pair(f"{before.text} to {cell.text}" if is_split else cell.text)
         if is_split and _is_certain(cell.heading):
@@ -119,7 +119,7 @@ def _find_in_columns(lines: Lines, budget: Budget) -> Iterator[Cell]:
 
 
 def _find_in_rows(lines: Lines) -> Iterator[Cell]:
-    """Yield a row with pairs in the place of numbers, and the numbers of two adjacent rows that are named as opposite ends."""
+    """Yield a row with pairs in the place of numbers, and two adjacent rows that are named as opposite ends."""
     paired = Counter(cell.key for line in lines for cell in line if _read_pair(cell.text))
     numeric = Counter(cell.key for line in lines for cell in line if is_numeric(cell.text) or "(" in cell.text[1:])
     for upper, lower in pairwise(lines):

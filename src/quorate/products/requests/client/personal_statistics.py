@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from itertools import combinations
 from typing import Literal, NamedTuple
 
 from quorate.products.requests.client.output_cells import CELL_CHARS_MAX, Cell, is_hidden, is_numeric, split_words
@@ -160,13 +161,11 @@ def find_small_groups(
             yield from _find_without_spread([(cell.heading, cell) for cell in row.cells])
         for column in table.columns:
             yield from _find_without_spread([(cell.label, cell) for _, cell in column])
-        for statistic in _list_statistics(table, small, large, few, budget):
+        for statistic in _list_statistics(table, small, large, few):
             yield from _judge_statistic(table, statistic, real, few, budget)
 
 
-def _list_statistics(
-    table: OutputTable, small: set[_Labels], large: set[_Labels], few: int, budget: Budget
-) -> Iterator[_Statistic]:
+def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels], few: int) -> Iterator[_Statistic]:
     """Yield the numbers that are not plainly counts, except in rows that are already flagged for a small count."""
     flagged = {cell.row for cell in table.counts if table.is_small(cell, few)}
     counted = {cell.key for cell in table.counts}
@@ -176,10 +175,10 @@ def _list_statistics(
         is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
         has_size = row.names in large or is_counted
         # A part of a small group is small too.
-        texts = {*row.names, *(normalize_label(cell.text) for cell in row.cells)}
-        budget.spend(0 if has_size else len(small) // 10)
-        wider = (labels for labels in small if texts.issuperset(labels))
-        is_row_small = row.names in small or (not has_size and any(set(row.names) & set(one) for one in wider))
+        texts = sorted([*row.names, *(cell.text for cell in row.cells[:-1] if cell.text.isdigit())][:7])
+        wider = (labels for size in range(1, len(texts) + 1) for labels in combinations(texts, size))
+        matches = (labels for labels in wider if labels in small and set(labels) & set(row.names))
+        is_row_small = row.names in small or (not has_size and any(matches))
         for before, cell in zip([None, *row.cells], row.cells, strict=False):
             # JSON has no columns that would show whether 0.0 is a count.
             is_float = isinstance(cell.key, str) and "." in cell.text
