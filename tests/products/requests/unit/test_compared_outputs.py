@@ -199,6 +199,7 @@ FIT = "term,estimate,se\ndose,0.31,0.12\nsmoker,0.52,0.21\n"
         (FIT + "Counts of 1 to 7 are redacted,,\n", "", ()),
         ("ward,age from,age to\na,20,39\nb,40,59\n", "", ()),
         ("term,odds,odds_lo,odds_hi\na,2.2,1.1,4.4\nb,2.4,1.2,4.8\n", "", ()),
+        ("Fitted 20 models in 3.5 seconds\n", "", ()),
         (",drug,n\n14,a,90\n3,b,80\n9,c,70\n", "", ()),
         ("ward,doses,n\na,3,90\nb,3,80\nc,3,70\nd,3,60\n", "", ()),
         ('{"n": 30, "unit": "days", "mean": 12.5}', "", ()),

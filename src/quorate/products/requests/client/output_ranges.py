@@ -69,6 +69,8 @@ def _find_in_notes(lines: Lines) -> Iterator[Cell]:
             # A short text within a table heads a section, such as an age band.
             is_footer = line is lines[-1] and len(lines) > 1 and sum(not is_numeric(cell.text) for cell in line) == 1
             is_pair = len(set(values)) > 1 and 1.1 * min(values) < max(values) and not set(values) <= set(range(6))
+            # Printed prose has many unrelated numbers, so there they must be joined or stand in a marked note.
+            is_pair &= bool(line[0].key or re.search(r"(?i)^(note|[*†#(])|\d( \w++){0,2} ?(to|through|[-–]) ?\d", text))
             if values and words > (0 if is_footer else 3) and (is_pair or names_extreme(text)):
                 yield line[-1]
 
