@@ -3,6 +3,7 @@ Python prints. What differs between two plain runs, such as times and unsorted r
 
 from __future__ import annotations
 
+import asyncio
 import random
 import re
 import shutil
@@ -68,7 +69,7 @@ def plain_output(script: str, unpacked: Path) -> str:
     for wheel in lock_of(draft.module).wheels:
         folders.append(str(unpacked / wheel.sha256.hex()))
         if not Path(folders[-1]).exists():
-            with zipfile.ZipFile(STORE.files.path(wheel.sha256)) as archive:
+            with zipfile.ZipFile(asyncio.run(STORE.files.fetch(wheel))) as archive:  # the cache may have evicted it
                 archive.extractall(folders[-1])
     root = STORE.root / "plain"
     command = [root / "lib/ld-linux-x86-64.so.2", "--library-path", root / "lib", root / "bin/python3", script]
