@@ -94,6 +94,7 @@ def test_the_statistic_of_one_person_is_flagged(text, other, has_real, row):
         ("ward,earliest\neast,2020-03-01\n", 2),
         ("grade,n\nmild,30\nStays lasted between 12 and 340 days,\n", 3),
         ("term,p value\nward,0.25\nshortest and longest stay,12 to 340\n", 3),
+        ("ward,n,longest miles\neast,51,12.5\n", 2),
         ("[1] 200 249\n", 1),
         ("Followed until 2020-12-30\n", 1),
         ("249\n", 1),
@@ -161,7 +162,14 @@ def test_a_number_that_no_check_accounts_for_is_not_passed(text):
     assert check(text, has_real=True).not_checked
 
 
+def test_a_table_of_stata_is_read():
+    rows = [",(1),(2)", "Treated,0.25,0.15", ",{0.1 to 0.4},{-0.3 to -0.1}", "Observations,51,51", "Max. age,93.5,90.5"]
+    text = "\n".join(",".join(f'="{cell}"' for cell in row.split(",")) for row in rows)
+    assert {row for rule, row in locate(check(text, has_real=True)) if rule == "extreme"} == {5}
+
+
 def test_what_could_not_be_compared_is_said():
+    assert "ask for rounded counts" in check(MASKED.replace("30", "31"), has_real=True).not_checked
     assert "the real table is not here" in check(MEANS).not_checked
     assert "how many people" in check("band,mean\nold,17.25\n", has_real=True).not_checked
 

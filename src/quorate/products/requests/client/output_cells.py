@@ -46,7 +46,8 @@ def split_grid(rows: Iterable[tuple[int, Sequence[str]]]) -> Iterator[Lines]:
     """Yield the tables whose numbered rows are already split into texts. Headings after a gap begin a new table."""
     block: Lines = []
     for row, texts in rows:
-        cells = [Cell(row, at, text.strip(), at) for at, text in enumerate(texts, 1)]
+        # Stata's esttab writes each cell as ="text".
+        cells = [Cell(row, at, re.sub(r'^="(.*)"$', r"\1", text.strip()), at) for at, text in enumerate(texts, 1)]
         names = {
             cell.text for cell in cells[1:] if re.match(r"[^\W\d]|(\d\d)?%$", cell.text) and not is_hidden(cell.text)
         }

@@ -127,7 +127,8 @@ def _find_in_rows(lines: Lines) -> Iterator[Cell]:
     for upper, lower in pairwise(lines):
         pairs = {cell: ends for cell in lower[1:] if (ends := _read_pair(cell.text))}
         first, second = _name_line(upper), _name_line([cell for cell in lower if cell not in pairs])
-        if not second or _OF_MANY.search(split_words(second)):
+        # A row without a label has the intervals of the estimates above it.
+        if not re.search(r"[^\W\d]{3}", second) or _OF_MANY.search(split_words(second)):
             continue
         is_odd = any(paired[cell.key] <= numeric[cell.key] + (lower is lines[-1]) for cell in pairs)
         if is_odd and _overlap(pairs.values()) and not any(is_numeric(cell.text) for cell in lower[1:]):

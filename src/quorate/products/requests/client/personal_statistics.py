@@ -26,7 +26,7 @@ _EXTREME = re.compile(
     r"|(short|light|fast|great|hot|fit|fat|quie|swift)t?est|(s?low|few|new|narrow|brief)est)\b"
 )
 # These are minutes, and ranges and ranks that belong to many people.
-_NOT_EXTREME = re.compile(r"(/|\d[ -]?|per |in )min\b|(quartile|iq|normal|of|in)[ _]range|est[ _]\w+ile", re.I)
+_NOT_EXTREME = re.compile(r"(/|\d[ -]?|per |in )min\b|(quartile|iq|normal|of|in)[ _]range|est[ _]\w+[tc]ile", re.I)
 _SPAN = re.compile(r"\b(between|from|aged) (?!(19|20)\d\d\b)-?\d[\d.,]*+ ?(and|to|[-–]) ?-?\d", re.I)
 _MODEL = re.compile(r"\b(coef\w*|estimate|beta|hr|or|rr|odds|ratio|[lu]?ci|p|pr|pval\w*|statistic)\b")
 _SPREAD = re.compile(r"\b(sd|std|stdev|stddev|deviation|var|variance|se|sem)\b")

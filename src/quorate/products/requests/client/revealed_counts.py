@@ -57,6 +57,10 @@ def find_revealed(
             if other is not table and table.counts and other.counts:
                 yield from _find_differences(table, other, few, budget)
         yield from _subtract_by_labels(table, everything, few, budget)
+        # Only rounding protects a mask against the totals that no rule here has recognised.
+        if table.masks and any(counts[0] % 5 for counts in table.counts.values()):
+            mask = min(table.masks, key=lambda cell: cell.row)
+            yield Finding("unchecked", mask, "every way to recover its masked counts, so ask for rounded counts")
 
 
 def _subtract_by_labels(
