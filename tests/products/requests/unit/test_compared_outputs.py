@@ -164,6 +164,7 @@ def test_a_number_that_no_check_accounts_for_is_not_passed(text):
 
 def test_a_table_of_stata_is_read():
     rows = [",(1),(2)", "Treated,0.25,0.15", ",{0.1 to 0.4},{-0.3 to -0.1}", "Observations,51,51", "Max. age,93.5,90.5"]
+    rows += ["Older,0.35,0.25", ",{0.2 to 0.5},{0.1 to 0.4}"]
     text = "\n".join(",".join(f'="{cell}"' for cell in row.split(",")) for row in rows)
     assert {row for rule, row in locate(check(text, has_real=True)) if rule == "extreme"} == {5}
 

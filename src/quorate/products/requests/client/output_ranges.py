@@ -44,11 +44,17 @@ _EXPLAINED = re.compile(
 def find_ranges(tables: Sequence[OutputTable], budget: Budget) -> Iterator[Finding]:
     """Yield the pairs of a low and a high value that are not confidence intervals, quartiles, periods or bands."""
     for table in tables:
-        filled = ([cell for cell in line if not is_hidden(cell.text) or _read_pair(cell.text)] for line in table.lines)
+        named = (line for line in table.lines if line and not _continues_estimates(line))
+        filled = ([cell for cell in line if not is_hidden(cell.text) or _read_pair(cell.text)] for line in named)
         lines = list(filter(None, filled))
         budget.spend(3 * sum(map(len, lines)))
         found = chain(_find_in_notes(lines), _find_in_columns(lines, budget), _find_in_rows(lines))
         yield from (Finding("extreme", cell, "this seems to be a minimum or maximum") for cell in found if cell.row)
+
+
+def _continues_estimates(line: Sequence[Cell]) -> bool:
+    """Return whether a row has no label and only brackets, like the intervals below a model's estimates."""
+    return not line[0].text and all(cell.text[:1] in "([{" for cell in line)
 
 
 def _read_values(text: str) -> list[float]:
@@ -127,8 +133,7 @@ def _find_in_rows(lines: Lines) -> Iterator[Cell]:
     for upper, lower in pairwise(lines):
         pairs = {cell: ends for cell in lower[1:] if (ends := _read_pair(cell.text))}
         first, second = _name_line(upper), _name_line([cell for cell in lower if cell not in pairs])
-        # A row without a label has the intervals of the estimates above it.
-        if not re.search(r"[^\W\d]{3}", second) or _OF_MANY.search(split_words(second)):
+        if not second or _OF_MANY.search(split_words(second)):
             continue
         is_odd = any(paired[cell.key] <= numeric[cell.key] + (lower is lines[-1]) for cell in pairs)
         if is_odd and _overlap(pairs.values()) and not any(is_numeric(cell.text) for cell in lower[1:]):
