@@ -210,3 +210,10 @@ def test_a_listed_file_that_is_missing_is_named(extra, lock):
     extra.replies["/rates/"] = [reply(200, b'<a href="/rates-2-py3-none-any.whl" data-core-metadata="true">2</a>')]
     with pytest.raises(WorldError, match=r"404 for rates-2-.*another version"):
         lock("rates")
+
+
+def test_a_default_index_that_the_project_replaces_is_not_asked(monkeypatch):
+    monkeypatch.setattr(uv_settings, "public_index", lambda: "public")
+    monkeypatch.delenv("UV_DEFAULT_INDEX", raising=False)
+    variables, _ = uv_settings.uv_settings(["--index-url=mine", "--extra-index-url=public", "--index-url=project"])
+    assert variables == {"UV_INDEX_URL": "project", "UV_EXTRA_INDEX_URL": "project public"}

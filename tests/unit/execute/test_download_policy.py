@@ -181,9 +181,10 @@ def test_a_channel_may_forbid_the_formats_that_it_lacks():
     indirect=["count_bytes"],
 )
 def test_an_incompatible_mirror_of_the_hub_is_reported(count_bytes, headers):
+    advice = r"compatible mirror.*add \./DIRECTORY" if headers else "compatible mirror.*--from"
     with scripted_server(reply(200)) as other:
         for response in ((200, b"", {"ETag": '"a"', **headers}), reply(308, Location=other.url)):
-            with scripted_server(response) as server, pytest.raises(WorldError, match=r"compatible mirror.*--from"):
+            with scripted_server(response) as server, pytest.raises(WorldError, match=advice):
                 count_bytes(server.url)
 
 

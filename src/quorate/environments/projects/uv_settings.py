@@ -33,10 +33,6 @@ def pip_options() -> list[str]:
     A setting is left out if uv's own variable for it is set. Raises WorldError.
     """
     found = read_pip_options()
-    extras = found.get("extra-index-url", "").split()
-    if "index-url" in found and any(map(is_public_index, extras)):
-        # uv takes the first index that has a name, and would ask this extra index before a private default one.
-        found = found | {"extra-index-url": " ".join(sorted([*extras, found["index-url"]], key=is_public_index))}
     names = [*(name for name, variable in VARIABLES.items() if variable not in os.environ), "find-links", "no-index"]
     return [f"--{name}={value}" for name in names for value in found.get(name, "").split()]
 
@@ -82,4 +78,9 @@ def uv_settings(options: list[str]) -> tuple[dict[str, str], list[str]]:
             lines.append(f"--find-links {value if '://' in value else Path(value).absolute().as_uri()}")
         elif name == "no-index" and value.lower() not in ("0", "false", "no", "off"):
             lines.append("--no-index")
+    extras = variables.get("UV_EXTRA_INDEX_URL", "").split()
+    default = (os.environ | variables).get("UV_DEFAULT_INDEX") or variables.get("UV_INDEX_URL")
+    if default and any(map(is_public_index, extras)):
+        # uv takes the first index that has a name, and would ask this extra index before a private default one.
+        variables["UV_EXTRA_INDEX_URL"] = " ".join(sorted([*extras, default], key=is_public_index))
     return variables, lines

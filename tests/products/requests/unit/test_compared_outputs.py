@@ -210,7 +210,6 @@ FIT = "term,estimate,se\ndose,0.31,0.12\nsmoker,0.52,0.21\n"
         ("term,odds,odds_lo,odds_hi\na,2.2,1.1,4.4\nb,2.4,1.2,4.8\n", "", ()),
         ("Fitted 20 models in 3.5 seconds\n", "", ()),
         (",drug,n\n14,a,90\n3,b,80\n9,c,70\n", "", ()),
-        ("ward,doses,n\na,3,90\nb,3,80\nc,3,70\nd,3,60\n", "", ()),
         ('{"n": 30, "unit": "days", "mean": 12.5}', "", ()),
     ],
 )
@@ -225,3 +224,14 @@ def test_a_note_with_an_unread_number_says_so():
 def test_a_small_group_is_matched_wherever_its_labels_stand():
     sizes = "grade,ward,women in group\nmild,east,30\nsevere,east,1\n"
     assert locate(check("ward,score,grade\neast,2.5,mild\neast,14,severe\n", sizes)) == {("small-group", 3)}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "model,falls,hr\n" + "".join(f"{name},3,1.25\n" for name in ("crude", "age", "sex", "full")),
+        "unit,patients\nHR,3\nIT,50\n",
+    ],
+)
+def test_a_count_that_repeats_or_has_the_label_of_a_measure_is_flagged(text):
+    assert ("small-count", 2) in locate(check(text))

@@ -52,7 +52,8 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
     try:
         found = _call_hub(request)
         if not found.commit_hash or found.size is None:
-            raise WorldError(_INCOMPATIBLE, fix=OTHER_WAYS)
+            fix = "set HF_ENDPOINT to another mirror, or download the model and run quorate function add ./DIRECTORY"
+            raise WorldError(_INCOMPATIBLE, fix=fix)
         return RemoteFile(found.commit_hash, found.etag or "", int(found.size))
     except Exception as fault:  # those of the library and of its two transports have no common class
         status = getattr(getattr(fault, "response", None), "status_code", None)

@@ -6,7 +6,7 @@ An integer is taken for a count unless something speaks against that, because a 
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
@@ -47,20 +47,13 @@ def find_counts(cells: Sequence[Cell]) -> Iterator[tuple[Cell, list[int]]]:
     follows_counts = False
     for column in sorted(columns.values(), key=lambda column: column[-1].column):
         has_counts = _has_counts(column, ends, follows_counts)
-        has_counts &= not ((is_model or column[-1].column < first_count) and _has_codes(column))
+        has_row_numbers = column[-1].column == 1 and not column[-1].heading.strip() and (is_model or first_count > 1)
+        has_counts &= not has_row_numbers
         follows_counts |= has_counts
         is_whole = all(cell.text.isdigit() for cell in column[1:]) and len(column) > 2
         for cell in column:
             if counts := _read_counts(cell, has_counts, is_whole):
                 yield cell, counts
-
-
-def _has_codes(column: Sequence[Cell]) -> bool:
-    """Return whether a column is an unnamed first one, or only repeats a few numbers and is not named after people."""
-    heading = split_words(column[-1].heading)
-    repeats = Counter(cell.text for cell in column if cell.text.isdigit() and cell.text != "0")
-    is_repeated = min(repeats.values(), default=0) > 3 and not re.search(f"{_PEOPLE}|{COUNT_WORDS.pattern}", heading)
-    return is_repeated or (column[-1].column == 1 and not heading)
 
 
 def _has_counts(column: Sequence[Cell], ends: dict[int, int], follows_counts: bool) -> bool:
@@ -106,7 +99,9 @@ def _read_counts(cell: Cell, has_counts: bool, is_whole: bool) -> list[int]:
         is_other = _MEASURE_WORDS.search(label) or (not heading and cell.column == 2 and _KEY_WORDS.search(label))
         # Among whole numbers, a long or distant label names a group even if it has the word for a statistic.
         is_group = is_whole and heading and (label.count(" ") > 1 or cell.column > 4)
-        is_count = has_counts and (is_group or not is_other or COUNT_WORDS.search(heading))
+        is_count = has_counts and (
+            is_group or not is_other or COUNT_WORDS.search(heading) or re.fullmatch(_PEOPLE, heading)
+        )
         if is_count or (label in ("n", "count", "observed") and not _MEASURE_WORDS.search(heading)):
             found.append(bare)
     elif not re.search(r"\b(mean|median|sd)\b", f"{label} {heading}") or "%" in cell.text:

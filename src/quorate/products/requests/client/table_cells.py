@@ -89,8 +89,8 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
                 rows.append((number, row))
     except csv.Error as fault:
         fix = (
-            "close each quoted cell and double the quotation marks inside it; or, if no cell contains the separator, "
-            "describe the file with --quotes text"
+            "close each quoted cell directly before its separator, and double the quotation marks inside it; "
+            "or, if no cell contains the separator, describe the file with --quotes text"
         )
         raise BadTable(f"the row is not valid CSV: {fault}", field=f"row {number + 1} of {name}", fix=fix) from None
     except (UnicodeError, LookupError) as fault:
