@@ -28,6 +28,12 @@ def await_native_offers(founder):
     until(lambda: founder.tries("quote", *SCRIPT, *ALL_AGREE).returncode == 0, PATIENCE_S, 0.5)
 
 
+def upgrade(host):
+    host.quorate("node", "stop")
+    host.python = sys.executable
+    host.quorate("node", "start")
+
+
 def vote_and_export(founder, bundle):
     """Return the runtime that the bundle of a unanimous vote names."""
     job = founder.asks("run", *SCRIPT, *ALL_AGREE)["job"]
@@ -40,9 +46,10 @@ def test_a_job_keeps_the_released_edition_until_the_last_provider_is_upgraded(tm
     with native_visible(), bridged() as lan:
         shutil.copytree(ROOT / "examples" / "study", lan.folder, dirs_exist_ok=True)
         founder, *providers = [lan.host(name) for name in "apqrs"]
-        founder.quorate("network", "create", "--listen", f"{founder.address}:7700")
-        for host in providers[:2]:
+        for host in (founder, *providers[:2]):  # a network that is founded today has a protocol that 0.4.0 lacks
             host.python = older
+        founder.quorate("network", "create", "--listen", f"{founder.address}:7700")
+        upgrade(founder)
         for host in providers:
             join(host, invitation(founder))
         await_native_offers(founder)
@@ -50,8 +57,6 @@ def test_a_job_keeps_the_released_edition_until_the_last_provider_is_upgraded(tm
         assert providers[0].asks("rerun", "mixed.zip")["same"]
 
         for host in providers[:2]:
-            host.quorate("node", "stop")
-            host.python = sys.executable
-            host.quorate("node", "start")
+            upgrade(host)
         await_native_offers(founder)
         assert vote_and_export(founder, "upgraded.zip").endswith(OPEN_EDITION.entry())
