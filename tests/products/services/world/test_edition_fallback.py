@@ -1,4 +1,4 @@
-"""A new app for which edition 3 was chosen still deploys where the network cannot run that edition."""
+"""Where the network cannot run edition 3, a new app gets edition 2 only if that keeps its Python and its versions."""
 
 from __future__ import annotations
 
@@ -24,6 +24,9 @@ def test_edition_2_takes_over_unless_the_owner_has_named_edition_3(protocol: int
         app.choice = NativeChoice(
             "it is old", PackOptions(), lambda _, edition: RepackableRelease(*world_app(kind="python", edition=edition))
         )
+        with pytest.raises(errors.UserError, match=f"{why}.*pass --edition 2, although it is old"):
+            await services.serve(app, "shop")
+        app.choice = app.choice._replace(is_optional=True)
         with pytest.raises(errors.UserError, match=why):
             await services.serve(app, "shop", edition=3)
         await services.serve(app, "shop", progress=said.append)
