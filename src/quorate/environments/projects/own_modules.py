@@ -14,18 +14,23 @@ _SEARCHED_FOLDERS_MAX = 300
 _SEARCHED_NAMES_MAX = 2000
 
 
-def advice_on_own(module: str, near: Iterable[Path] = ()) -> str:
+def is_own_module(module: str, project: Path) -> bool:
+    """Return whether the module is so clearly the user's own that no package should be installed for it."""
+    # Far from the script, a directory with a library's name more often holds examples for that library.
+    return bool(advice_on_own(module, [project], distant_pattern="__init__.py"))
+
+
+def advice_on_own(module: str, near: Iterable[Path] = (), *, distant_pattern: str = "*.py") -> str:
     """Return the fix for a missing module if a file or folder of the user has its name, or else an empty string.
 
-    A package of that name in an index would be a stranger's.
+    A package of that name in an index would be a stranger's. A distant folder needs a file with `distant_pattern`.
     """
     here = Path.cwd()
     starts = [*near, here, here.parent]
     for folder in _folders_below(starts):
         file = folder / f"{module}.py"
         package = folder / module
-        # Far from the script, a directory with a library's name more often holds examples for that library.
-        pattern = "*.py" if {folder, folder.parent} & {*starts} else "__init__.py"
+        pattern = "*.py" if {folder, folder.parent} & {*starts} else distant_pattern
         if os.path.isfile(file) or (os.path.isdir(package) and any(package.glob(pattern))):
             option, own = ("--file", file) if os.path.isfile(file) else ("--dir", package)
             shown = os.path.relpath(own)

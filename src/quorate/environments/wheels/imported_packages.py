@@ -21,7 +21,7 @@ from packaging.version import Version
 from quorate.environments.import_reach import Reach
 from quorate.environments.projects.known_packages import EDITIONS, HEADLESS, LESS_USED, PACKAGE_OF, WELL_KNOWN
 from quorate.environments.projects.local_pythons import Environment, is_from_index, text_of
-from quorate.environments.projects.own_modules import advice_on_own
+from quorate.environments.projects.own_modules import is_own_module
 from quorate.environments.projects.project import normalised
 from quorate.environments.projects.project_files import NEAREST
 from quorate.environments.pure.installed import files_below, installed, owners_of, with_files
@@ -188,7 +188,7 @@ class WantedPackages:
     def guess(self, module: str) -> bool:
         """Add the listed packages that may provide a module of unknown origin. Return whether the job may have it."""
         project = self.declared.project
-        if project and advice_on_own(module, [project.folder]):
+        if project and is_own_module(module, project.folder):
             return False
         word = normalised(module)
         names = [name for name in self.declared.names if name not in WELL_KNOWN and self._is_named(name)]
@@ -229,7 +229,7 @@ class WantedPackages:
         """
         name = LESS_USED.get(module, "")
         declared = self.declared
-        is_own = declared.folder and advice_on_own(module, [declared.folder])
+        is_own = declared.folder and is_own_module(module, declared.folder)
         has_other = any(normalised(module) in other for other in declared.names if other != name)
         return [name] if name and (name in declared.names or not (is_own or has_other or declared.hashes)) else []
 

@@ -18,7 +18,7 @@ from packaging.specifiers import SpecifierSet
 from quorate.environments.import_reach import Reach
 from quorate.environments.projects.inline_metadata import declared
 from quorate.environments.projects.local_pythons import Environment
-from quorate.environments.projects.own_modules import advice_on_own
+from quorate.environments.projects.own_modules import is_own_module
 from quorate.environments.projects.project import Project, normalised
 from quorate.environments.pure.importing_script import Importer
 from quorate.environments.pure.installed import files_below, installed, owners_of, with_files, with_needs
@@ -211,7 +211,7 @@ class PackageGathering:
         names = [name for name in project.lines if name not in self.runtimes[-1].packages and name not in before]
         names = [name for name in names if not self._is_own(name.replace("-", "_"), project)]
         names.sort(key=lambda name: (name != module, module not in name, -SequenceMatcher(None, module, name).ratio()))
-        if one.reach is not Reach.SURELY or advice_on_own(one.name, [project.folder]):
+        if one.reach is not Reach.SURELY or is_own_module(one.name, project.folder):
             names = [name for name in names if module in (*name.split("-"), name, name.removeprefix("py"))]
         runtimes = self.runtimes
         first = None
