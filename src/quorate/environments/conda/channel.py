@@ -28,7 +28,7 @@ from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.conda import MIRROR_VARIABLE, download
 from quorate.execute.packages.connections import connection_settings, open_address
 from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
-from quorate.execute.packages.retries import StatusError, call_with_retries
+from quorate.execute.packages.retries import StatusError, call_with_retries, find_busy_address
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
 from quorate.model.environment_lock import CondaPackage
@@ -194,8 +194,8 @@ class CondaForge:
                 self._note(ProgressNote("choosing the packages from conda-forge; the next run will remember them"))
             return result.result()
         except (exceptions.GatewayError, exceptions.FetchRepoDataError, OSError) as fault:
-            if may_repeat and (busy := re.search(r"\((?:429|503) [\w ]+\) for url \((http\S+)\)", str(fault))):
-                _wait_until_ready(busy[1])
+            if may_repeat and (busy := find_busy_address(str(fault))):
+                _wait_until_ready(busy)
                 return self._wait_for(work, may_repeat=False)
             if may_repeat and "403 Forbidden" in str(fault):  # some mirrors respond so for the formats that they lack
                 plain = rattler.SourceConfig(zstd_enabled=False, bz2_enabled=False, sharded_enabled=False)

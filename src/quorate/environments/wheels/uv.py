@@ -236,6 +236,8 @@ class Uv:
         return hashlib.sha256(msgspec.json.encode(known)).hexdigest()
 
     def _ask(self, question: UvQuestion, scratch: Path) -> UvAnswer:
+        from quorate.execute.packages.retries import find_busy_address  # slow to import
+
         variables, lines = uv_settings([*self._pip_options, *question.options])
         if question.offered:
             _write_stand_ins(question.offered, scratch / "offered")
@@ -254,9 +256,9 @@ class Uv:
 
         downloads = self.downloads(question.options, question.own_indexes.values())
         said = resolve()
-        if busy := re.search(r"\((?:429|503) [\w\s]+\)\s+for\s+url\s+\((http\S+)\)", said):
+        if busy := find_busy_address(said):
             # uv ignores Retry-After, so it runs once more when the server is ready.
-            downloads.wait_for(busy[1])
+            downloads.wait_for(busy)
             said = resolve()
 
         def is_unbound(said: str) -> bool:

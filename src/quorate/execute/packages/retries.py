@@ -6,6 +6,7 @@ import contextlib
 import email.utils
 import http.client
 import random
+import re
 import socket
 import ssl
 import time
@@ -66,6 +67,12 @@ def call_with_retries(
             if failures >= _count_allowed_tries(fault) or waited_s > wait_s_max:
                 raise
         time.sleep(pause_s)
+
+
+def find_busy_address(error: str) -> str:
+    """Return the address that an error of uv or rattler reports as busy, or an empty string."""
+    found = re.search(r"\((?:429|503) [\w\s]+\)\s+for\s+url\s+\((http\S+)\)", error)
+    return found[1] if found else ""
 
 
 def _count_allowed_tries(fault: Exception) -> int:
