@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import ast
 import io
+import threading
 import tokenize
+
+_PARSING = threading.Lock()
+"""Early releases of Python 3.11 can raise SystemError if two threads build syntax trees at once."""
 
 
 def without_comments(source: str) -> str:
@@ -17,7 +21,9 @@ def without_comments(source: str) -> str:
         elif token.type == tokenize.NL and not lines[row]:
             del lines[row]
     docstrings: set[int] = set()
-    for node in ast.walk(ast.parse(source)):
+    with _PARSING:
+        tree = ast.parse(source)
+    for node in ast.walk(tree):
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             rows = range(node.lineno, (node.end_lineno or node.lineno) + 1)
             if "\n".join(lines.get(row, "") for row in rows).strip() == f'"""{node.value.value!s}"""':
