@@ -241,16 +241,24 @@ def check_new_files(checkout: Checkout, run: RecipeRun, result: Element, publish
     return record.unlisted()
 
 
-def check_network_attempts(published: Element, again: Element) -> list[str]:
-    """Raise UnsentFiles if the rerun has tried to reach something that the published run did not.
+def check_network_attempts(recipe: Recipe, published: Element, again: Element, *, is_changed: bool) -> list[str]:
+    """Raise UnsentFiles if a rerun that the reader has changed tried to reach the network, and the author has not
+    accepted that. Otherwise return a note about any attempts.
 
-    Otherwise return a note if both have tried, which the author must have accepted.
+    An unchanged rerun repeats the author's attempts, so the comparison of its results decides.
     """
     origin = Origin(folder=b"", sent=(), read_ns=0)
     accepted, attempts = (RunRecord(origin, [result]).unreached() for result in (published, again))
-    if new := [attempt for attempt in attempts if attempt not in accepted]:
-        raise unreached_error("the script", new, "create a new bundle with quorate run --fetch --bundle FILE")
-    return [f"like the published run, it {describe_attempts(attempts)}"] if attempts else []
+    new = [attempt for attempt in attempts if attempt not in accepted]
+    if not new:
+        return [f"like the published run, it {describe_attempts(attempts)}"] if attempts else []
+    said = f"the script {describe_attempts(attempts)}"
+    if not is_changed:
+        return [said]
+    # Only a bundle with a receipt has the record of its run. Any other has the option, but not the addresses.
+    if not published.record and _read_surroundings(recipe)[2]:
+        return [f"{said}; the author has accepted failed connections with --skip-missing"]
+    raise unreached_error("the script", new, "create a new bundle with quorate run --fetch --bundle FILE")
 
 
 def _describe_origin(checkout: Checkout, run: RecipeRun) -> Origin:

@@ -290,8 +290,10 @@ def _run_to_own_end(
         _require_own_end(again.result, options, is_other_run=facts.is_other_run)
         stop = "the script looked for a file or a network address that the bundle does not provide"
         unseen = _check_checkout(published, given, again.result, options, progress)
-        for line in check_network_attempts(published.result, again.result) if again.result.ok else ():
-            progress("note", line)
+        if again.result.ok:
+            recipe = published.run.recipe
+            for line in check_network_attempts(recipe, published.result, again.result, is_changed=facts.is_other_run):
+                progress("note", ImportantNote(line) if facts.is_other_run else line)
     except (errors.JobError, errors.UnsentFiles):
         _write_report(facts._replace(elapsed_s=time.monotonic() - started_s, stop=stop), options, progress)
         raise
