@@ -123,3 +123,32 @@ def test_a_rerun_may_try_only_what_the_published_run_tried() -> None:
     assert "like the published run" in check_network_attempts(recipe, trying, trying, is_changed=True)[0]
     with pytest.raises(UnsentFiles, match=r"example\.org"):
         check_network_attempts(recipe, quiet, trying, is_changed=True)
+
+
+def test_an_attempt_is_named_once_and_a_malformed_address_is_never_offered() -> None:
+    record = {
+        "downloads": ["http://a.invalid:81/x", "http://ada:secret@b.invalid/", "http://b.invalid/\nx"],
+        "hosts": ["a.invalid", "b.invalid"],
+        "sockets": ["Python"],
+    }
+    found = [(each.network, each.source) for each in list_attempts(record.__getitem__)]
+    assert found == [("url", "http://a.invalid:81/x"), ("host", "b.invalid")]
+
+
+def test_a_lookup_is_recorded_only_if_it_would_ask_another_machine(monkeypatch) -> None:
+    noted = []
+    monkeypatch.setattr(for_socket, "note", lambda kind, text: noted.append(text))
+    stand_in = SimpleNamespace(socket=type("socket", (), {}), getaddrinfo=lambda *_: [], create_connection=print)
+    for_socket.adapt(stand_in)
+    for host in (None, "localhost", "job", "10.0.0.1", b"a.invalid", "intranet"):
+        stand_in.getaddrinfo(host, 80)
+    assert noted == ["a.invalid", "intranet"]
+
+
+def test_a_stored_result_needs_the_acceptance_of_the_user() -> None:
+    parts = [Element(0, "success", 0, b"", record=b"hosts\0a.invalid\0")]
+    record = RunRecord(Origin(folder=b"", sent=(), read_ns=0, script="a.py"), parts)
+    with pytest.raises(UnsentFiles, match=r"a\.py tried to reach a\.invalid.*quorate result --skip-missing"):
+        record.require_complete(None)
+    record.require_complete(accept_any_run)
+    assert record.lacked() == ["a.invalid"]
