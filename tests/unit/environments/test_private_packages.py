@@ -34,7 +34,7 @@ def test_a_package_of_an_additional_source_is_sealed(indexes, variable) -> None:
     patch.setenv(variable, f"{own.address}/")
     locked = Locked(needing("common", "pure"))
     assert (locked.wheels, "pure.py" in locked.files) == (["common 1"], True)
-    assert "taking pure from a private index" in locked.notes
+    assert f"taking pure from {own.address}" in locked.notes
     require_consent(RunRequest(program="job.py"), locked.result)
     with pytest.raises(PolicyRefused, match=r"could read pure .* this job is public"):
         require_consent(RunRequest(program="job.py", public=True), locked.result)

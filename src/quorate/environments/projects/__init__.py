@@ -10,6 +10,7 @@ The packages `wheels` and `pure` then choose the files. No code of a package run
     own_package        how the project builds its own package
     python_requests    the versions of Python that a project asks for
     local_pythons      where the user's Pythons keep their packages
+    public_packages    the packages and indexes that the user has declared public
     uv_settings        pip's settings as options and variables of uv
     known_packages     well-known packages by their imports, and what they import only when it is used
 

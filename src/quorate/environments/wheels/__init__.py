@@ -13,6 +13,7 @@ stored_needs       whether the needs in the metadata of such an archive are reli
 jailed_build       runs the setup.py of such an archive in a jail
 compiled_sources   builds a source archive that needs a compiler
 own_wheels         the user's own packages, as sealed files or as local wheels
+namesakes          finds the source of a package, and unrelated packages of its name on other indexes
 skipped_indexes    stops if an index that has refused a request may have a private package
 yanked_files       warns of wheels that were withdrawn
 summary            the first line of the output

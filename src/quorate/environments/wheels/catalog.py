@@ -77,7 +77,7 @@ class Catalog:
     def __init__(self, uv: Uv, options: list[str], *, remembers: bool = True) -> None:
         self._uv = uv
         self._options = options
-        self._remembers = remembers
+        self.remembers = remembers
         self._releases: dict[tuple[str, str, str], list[Release]] = {}
         self._pages: dict[str, list[IndexFile]] = {}
         self._sources: dict[tuple[str, ...], list[tuple[str, str]]] = {}
@@ -109,21 +109,21 @@ class Catalog:
         versions = sorted(SpecifierSet(bounds).filter(by_version), reverse=True)
         found = [Release(str(version), tuple(map(_with_local_hash, by_version[version]))) for version in versions]
         if found and name not in self._doubtful:  # with a password, the list may be another
-            store_json(self._path_of(name, bounds, index), found)
+            store_json(self.path_of(name, bounds, index), found)
         return found
 
     def has_failed(self, attempt: str) -> bool:
         """Return whether a build or a search on conda-forge failed in an earlier run. A repeat would take seconds."""
-        is_kept = self._remembers and self._path_of("failed", attempt, "").exists()
+        is_kept = self.remembers and self.path_of("failed", attempt, "").exists()
         self.has_remembered |= is_kept
         return is_kept
 
     def record_outcome(self, attempt: str, *, has_failed: bool) -> None:
         if has_failed:
-            store_json(self._path_of("failed", attempt, ""), [])
+            store_json(self.path_of("failed", attempt, ""), [])
         else:
             with suppress(OSError):
-                self._path_of("failed", attempt, "").unlink()
+                self.path_of("failed", attempt, "").unlink()
 
     def is_shared(self, index: str) -> bool:
         """Return whether this is the public index, or one that this machine uses for all projects."""
@@ -135,15 +135,32 @@ class Catalog:
         sources = self._list_sources(self._options)
         return [address for kind in ("--extra-index-url", "--index-url") for each, address in sources if each == kind]
 
+    def list_all_sources(self) -> list[str]:
+        """Return the project's pages of links, and then its indexes."""
+        links = [address for kind, address in self._list_sources(self._options) if kind == "--find-links"]
+        return [*links, *self.list_indexes()]
+
+    def list_releases_at(self, source: str, name: str) -> list[Release]:
+        """Return all releases of a package on one of the sources, the newest first. Raises WorldError."""
+        is_index = source in self.list_indexes()
+        files = self._list_unless_forbidden(source, name) if is_index else self._list_page(source, False)
+        if is_index and name in self._doubtful and not self.downloads().is_open(source):
+            files = self._list_index(source, name)  # a refusal that may hide the package is an error here
+        by_version: dict[Version, list[IndexFile]] = {}
+        for file in files:
+            if version := _version_in(file.name, name):
+                by_version.setdefault(version, []).append(file)
+        return [Release(str(version), tuple(by_version[version])) for version in sorted(by_version, reverse=True)]
+
     def find_private(self, wheels: Mapping[str, tuple[FoundWheel, str]], mirrors: Sequence[str]) -> list[str]:
         """Return the packages whose version a private index has. Each wheel comes with the only index that may serve
         it, if there is one. The user has declared the `mirrors` public. Raises WorldError."""
         if not wheels:
             return []
         asked = [(name, found.wheel.sha256, without_login(index)) for name, (found, index) in wheels.items()]
-        path = self._path_of("private", repr((asked, mirrors)), "")
+        path = self.path_of("private", repr((asked, mirrors)), "")
         with suppress(OSError, msgspec.MsgspecError):
-            if self._remembers:
+            if self.remembers:
                 return msgspec.json.decode(path.read_bytes(), type=list[str])
 
         def is_private(name: str) -> bool:
@@ -205,14 +222,15 @@ class Catalog:
 
     def _recall(self, name: str, bounds: str, index: str) -> list[Release]:
         with suppress(OSError, msgspec.MsgspecError):
-            if self._remembers:
-                found = msgspec.json.decode(self._path_of(name, bounds, index).read_bytes(), type=list[Release])
+            if self.remembers:
+                found = msgspec.json.decode(self.path_of(name, bounds, index).read_bytes(), type=list[Release])
                 self._releases[name, bounds, index] = found
                 self.has_remembered = True
                 return found
         return []
 
-    def _path_of(self, name: str, bounds: str, index: str) -> Path:
+    def path_of(self, name: str, bounds: str, index: str) -> Path:
+        """Return where an answer is stored. Other settings of the indexes give another path."""
         key = hashlib.sha256(self._settings + f"{name} {bounds} {without_login(index)}".encode()).hexdigest()
         return cache_folder() / "locks" / f"releases-{key}.json"
 

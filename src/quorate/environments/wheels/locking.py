@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -25,6 +26,7 @@ from quorate.environments.wheels.catalog import Catalog, IndexFile, Release
 from quorate.environments.wheels.compiled_sources import CompiledSource, SourceCompiler
 from quorate.environments.wheels.declared_packages import Hashes
 from quorate.environments.wheels.imported_packages import WantedPackages, is_wheel
+from quorate.environments.wheels.namesakes import Choice, NamesakeCheck
 from quorate.environments.wheels.pinned_files import PinnedFiles, hash_mismatch, is_compiled
 from quorate.environments.wheels.refusals import Refusal
 from quorate.environments.wheels.skipped_indexes import check_skipped_by_uv
@@ -89,6 +91,7 @@ class Locking:
         self._declared = wanted.declared
         self._sources = sources
         self._files = PinnedFiles(wanted.declared, sources.catalog)
+        self._namesakes = NamesakeCheck(sources.uv, sources.catalog, wanted.declared.options)
         self._platform = f"Python {minor_of(wanted.declared.python)} on Linux x86-64"
         self._excluded = {"quorate"}
         self._fixed: dict[str, Described] = {}
@@ -127,6 +130,7 @@ class Locking:
             answer = self._sources.uv.answer(self._question())
         if answer.refusal:
             self._check_indexes(answer)
+            self._explain_hidden_versions()
             refusal = Refusal(answer.refusal)
             faults = (self._build_faults[name] for name in refusal.without_wheel if name in self._build_faults)
             raise next(faults, refusal.error(self._declared))
@@ -137,6 +141,7 @@ class Locking:
         self.made = {name for name, one in wheels.items() if one.path in self._made_paths}
         self._drop_cuda(wheels)
         self._require_hashes(wheels)
+        self._check_namesakes(wheels)
         self._report(wheels)
         self._sources.uv.keep()
         return wheels
@@ -151,6 +156,43 @@ class Locking:
         self.warnings += check_skipped_by_uv(
             sorted(names), not answer.refusal, self._declared, uv, self._sources.catalog
         )
+
+    def _has_free_source(self, name: str) -> bool:
+        declared = self._declared
+        return not declared.index_of(name) and name not in declared.addresses and name not in declared.hashes
+
+    def _explain_hidden_versions(self) -> None:
+        for name in sorted(self._wanted.extras):
+            if self._has_free_source(name) and self._declared.limits(name):
+                self._namesakes.require_unhidden(name, partial(self._declared.allows, name))
+
+    def _check_namesakes(self, wheels: Mapping[str, FoundWheel]) -> None:
+        choices = {name: Choice(version) for name, version in self._conda_pins.items()}
+        choices |= {name: Choice(source.version) for name, source in self._compiled.items()}
+        choices |= {name: Choice(one.wheel.version, one.wheel.sha256.hex()) for name, one in wheels.items()}
+        free = {name: choice for name, choice in choices.items() if self._has_free_source(name)}
+        self.warnings += self._namesakes.check(free, partial(self._could_take, choices))
+
+    def _could_take(self, choices: Mapping[str, Choice], name: str, release: Release) -> bool:
+        """Return whether pip could take this release in place of the chosen one, beside the other choices."""
+        declared = self._declared
+        if self._wanted.preferred.get(name) == choices[name].version != release.version:  # pip keeps what is installed
+            return False
+        bounds = SpecifierSet(declared.limits(name))
+        if not bounds.contains(release.version, prereleases=bool(bounds.prereleases)):
+            return False
+        if not declared.pin(name):
+            as_of = self._sources.as_of
+            files = (file for file in release.files if not file.yanked and not (as_of and file.uploaded > as_of))
+            release = Release(release.version, tuple(files))
+        if not (self._files.wheel_in(name, release) or self._files.source_in(name, release)):
+            return False
+        # Only uv knows the bounds that the other packages put on this one.
+        question = self._question()
+        pins = [f"{other}=={choice.version}" for other, choice in choices.items() if other != name]
+        fixed = [*(one for one in question.fixed if one.name != name), Described(name, release.version)]
+        question = replace(question, constraints=question.constraints + pins, fixed=fixed)
+        return not self._sources.uv.answer(question).refusal
 
     def _lock_environment_file(self) -> None:
         """Take pip's pins from conda-forge if they fit. Otherwise conda solves alone, and pip replaces its packages."""

@@ -7,12 +7,14 @@ cannot be recognised."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from quorate.environments.projects.known_packages import WELL_KNOWN
+from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.environments.projects.project import normalised
+from quorate.environments.projects.public_packages import VARIABLE, read_public_words
+from quorate.environments.wheels.namesakes import Choice, find_origins
 from quorate.environments.wheels.uv import FoundWheel, local_wheel
 from quorate.errors import PolicyRefused
 from quorate.files.file_formatting import some
@@ -23,9 +25,6 @@ if TYPE_CHECKING:
     from quorate.environments.wheels.declared_packages import DeclaredPackages
     from quorate.scripts.request import RunRequest
     from quorate.scripts.steps.job_packages import LockedPackages
-
-VARIABLE = "QUORATE_PUBLIC_PACKAGES"
-"""It lists the packages that are no secret, and the addresses of indexes that have only such packages."""
 
 
 def take_private_wheels(
@@ -40,16 +39,23 @@ def take_private_wheels(
         for name, found in wheels.items()
         if name not in WELL_KNOWN and (declared.index_of(name) or name not in declared.addresses)
     }
-    names = catalog.find_private(candidates, [word for word in _read_public_words() if "://" in word])
+    names = catalog.find_private(candidates, [word for word in read_public_words() if "://" in word])
     for name in names:
         found = wheels[name]
         if not found.path:
             downloads = catalog.downloads(declared.index_of(name))
             path = downloads.fetch_file(found.address, found.wheel.file_name, found.wheel.sha256.hex())
             wheels[name] = local_wheel(path)
-    if secret := _drop_public_names(names):
-        fix = f"if the index only mirrors the public one, add its address to {VARIABLE}"
-        note(ImportantNote(f"taking {some(secret)} from a private index; {fix}"))
+    secret = _drop_public_names(names)
+    unbound = {name: wheels[name].wheel for name in secret if not declared.index_of(name)}
+    origins = find_origins({name: Choice(one.version, one.sha256.hex()) for name, one in unbound.items()}, catalog)
+    by_source: dict[str, list[str]] = {}
+    for name in secret:
+        source = declared.index_of(name) or origins[name].source or "an index that cannot be listed"
+        by_source.setdefault(hide_logins(without_login(source)), []).append(name)
+    for source, taken in by_source.items():
+        fix = f"if an index only mirrors the public one, add its address to {VARIABLE}"
+        note(ImportantNote(f"taking {some(taken)} from {source}, and treating that as private; {fix}"))
     return secret
 
 
@@ -85,9 +91,5 @@ def _suggest_consent(names: Sequence[str]) -> str:
 
 
 def _drop_public_names(names: Sequence[str]) -> tuple[str, ...]:
-    public = set(map(normalised, _read_public_words()))
+    public = set(map(normalised, read_public_words()))
     return tuple(name for name in names if name not in public)
-
-
-def _read_public_words() -> list[str]:
-    return os.environ.get(VARIABLE, "").replace(",", " ").split()

@@ -32,7 +32,7 @@ from quorate.files.file_formatting import some
 from quorate.files.user_notes import ProgressNote
 from quorate.products.services.client.editions import HOW_TO_GO_NATIVE, HOW_TO_MOVE, NeedsNative, PrefersNative
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, bcrypt_files
-from quorate.scripts.languages.python.package_collector import PackageGathering
+from quorate.scripts.languages.python.package_collector import PackageGathering, warn_of_namesakes
 
 WHOLE_LIST_MAX = 40
 """Frameworks import much by name, so a list travels whole. Of a longer one, only what the code mentions does."""
@@ -193,6 +193,7 @@ class AppPackages:
             self._take_all(self._listed(modules, whole_max=0), known)
         if excess := self._excess():
             raise excess
+        warn_of_namesakes(self._chosen, note)
         files = {path: content for package in self._chosen.values() for path, content in package.read().items()}
         changed = [self._chosen[name] for name in self._report(note) if name in self._chosen and self._edition > 1]
         # The harness names them beside an error that they raise.

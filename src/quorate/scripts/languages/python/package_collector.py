@@ -6,7 +6,7 @@ A name is fetched only if the user has written it down. The name of an import is
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from difflib import SequenceMatcher
 from functools import cached_property, partial
@@ -17,6 +17,7 @@ from packaging.specifiers import SpecifierSet
 
 from quorate.environments.import_reach import Reach
 from quorate.environments.projects.inline_metadata import declared
+from quorate.environments.projects.known_packages import WELL_KNOWN
 from quorate.environments.projects.local_pythons import Environment
 from quorate.environments.projects.own_modules import is_own_module
 from quorate.environments.projects.project import Project, normalised
@@ -26,6 +27,7 @@ from quorate.environments.pure.package import Package, allows, also_fit, applies
 from quorate.environments.pure.resolution import Supply, resolved
 from quorate.environments.pure.wheels import Index
 from quorate.errors import MissingPackage, UserError, WorldError
+from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.files.user_notes import ImportantNote
 from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
@@ -34,6 +36,22 @@ from quorate.scripts.languages.python.unsupported_calls import obstacle_named
 TRIES_MAX = 8
 """How many of a project's packages are fetched in search of a module that has the name of none."""
 _Take = Callable[[PublishedRuntime], dict[str, Package]]
+
+
+def warn_of_namesakes(packages: Mapping[str, Package], note: Callable[[str], None]) -> None:
+    """Warn if another index has an unrelated package of the same name. pip itself has chosen, so nothing stops."""
+    fetched = {name: one for name, one in packages.items() if one.sha256 and name not in WELL_KNOWN}
+    has_index_of_uv = bool(os.environ.get("UV_INDEX") or os.environ.get("UV_EXTRA_INDEX_URL"))
+    if not fetched or not (has_index_of_uv or "extra-index-url" in read_pip_options()):
+        return
+    from quorate.environments.wheels.catalog import Catalog  # slow to import
+    from quorate.environments.wheels.namesakes import Choice, NamesakeCheck
+    from quorate.environments.wheels.uv import Uv
+
+    uv = Uv(None)
+    choices = {name: Choice(one.version, one.sha256) for name, one in fetched.items()}
+    for warning in NamesakeCheck(uv, Catalog(uv, []), []).check(choices, lambda name, release: False):
+        note(warning)
 
 
 class PackageGathering:
@@ -65,6 +83,7 @@ class PackageGathering:
         """Report what is taken from this machine, and where the runtime's version of a package is not as asked."""
         if taken := [package for package in self._packages.values() if package.origin]:
             note(ImportantNote(taken_line(taken)))
+        warn_of_namesakes(self._packages, note)
         has = self.runtimes[0].packages
         needs = [(each, need) for each in taken for need in each.needs_in(self.runtimes[0]) if name_of(need) in has]
         for each, need in [(each, need) for each, need in needs if not allows(need, has[name_of(need)])][:1]:
