@@ -224,7 +224,7 @@ def test_a_source_for_the_compilers_before_2020_is_built(author, repositories):
 
 def test_a_package_of_another_repository_is_replaced_only_on_request(author, repositories):
     repositories.add("nests", "0.4", files={"R/a.R": "eggs <- function() 1\n"})
-    r_base = {"Version": "4.5.3", "Repositories": [{"Name": "lab", "URL": "https://lab.example/r"}]}
+    r_base = {"Version": "4.5.3", "Repositories": [{"Name": "lab", "URL": repositories.address + "/lab"}]}
     packages = {"nests": {"Version": "0.4", "Source": "Repository", "Repository": "lab"}}
     write({"renv.lock": json.dumps({"R": r_base, "Packages": packages}), "a.R": "library(nests)\ncat(eggs())"})
     author.refuse("a.R", "locked to another repository")

@@ -30,7 +30,8 @@ def pack_source(name: str, version: str, fields: str = "", files=None, *, commit
 
 
 class Repositories:
-    def __init__(self, top: Path) -> None:
+    def __init__(self, top: Path, address: str = "") -> None:
+        self.address = address
         self.top = top
 
     def put(self, path: str, content: bytes) -> Path:
@@ -68,6 +69,6 @@ def serve_repositories(top: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[R
         for origin in ("cran", "bioconductor", "github"):
             monkeypatch.setenv(f"QUORATE_{origin.upper()}_MIRROR", f"http://127.0.0.1:{server.server_port}/{origin}")
         try:
-            yield Repositories(top)
+            yield Repositories(top, f"http://127.0.0.1:{server.server_port}")
         finally:
             server.shutdown()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 
 from quorate.environments.conda.r_description import SourceWish
@@ -52,6 +52,10 @@ class InterpreterNeeds:
     def default_origin(self) -> str:
         """Where the summary says that the versions come from, if no file has decided on them."""
         return "conda-forge"
+
+    def warn_of_replaced(self, prebuilt: Collection[str], built: Collection[str]) -> Iterable[str]:
+        """Warn of public packages, from conda-forge or built from source, that replace those of another repository."""
+        return ()
 
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterable[str]:
         """Return warnings about the `versions` from conda-forge, where they differ from what the user would run."""

@@ -63,6 +63,8 @@ def lock_conda(
         note(advice)
     taken = {package.package: package.version for package in lock.packages}
     of_languages = [line for one in needs.interpreters for line in one.warn_of_lock(taken, job.requirements)]
+    for interpreter in needs.interpreters:
+        of_languages += interpreter.warn_of_replaced(taken, versions.keys() - taken.keys())
     return lock._replace(
         python=versions.get(PYTHON, ""),
         distributions={pypi_name(name): versions[name] for name in answer.for_python},

@@ -725,13 +725,81 @@ def test_a_later_build_that_does_not_fit_is_not_said_to_be_taken(project, reposi
     assert warning.startswith("left out")
 
 
-def test_a_lock_may_name_a_private_mirror(project, monkeypatch):
-    project.write_renv_lock("3.6.1", rlang={"Version": "0.4.0", "Repository": "https://lab.example/r"})
+@pytest.mark.slow
+@pytest.mark.parametrize("top", ["lab", "packagemanager/lab"])
+@pytest.mark.parametrize("variable", ["QUORATE_CRAN_MIRROR", "QUORATE_PUBLIC_PACKAGES"])
+def test_a_repository_that_cannot_be_asked_is_named_unless_declared(project, repositories, monkeypatch, top, variable):
+    address = f"{repositories.address}/{top}"
+    project.write_renv_lock("3.6.1", rlang={"Version": "0.4.0", "Repository": address.replace("//", "//me:secret@")})
     lock = project.lock("library(rlang)")
     assert versions_of(lock)["r-rlang"] == "0.4.0"
-    assert lock.warnings == ("conda-forge replaces the repository that the lock names for rlang",)
-    monkeypatch.setenv("QUORATE_CRAN_MIRROR", "https://lab.example/r/")
+    (warning,) = lock.warnings
+    assert warning.public == "conda-forge replaces the repository that the lock names for rlang"
+    assert address in warning
+    monkeypatch.setenv(variable, f"{address}/")
     assert not project.lock("library(rlang)").warnings
+
+
+def lock_to_repository(project, address, label="lab", **versions):
+    r_base = {"Version": "3.6.1", "Repositories": [{"Name": label.replace("RSPM", "lab"), "URL": address}]}
+    packages = {name: {"Version": version, "Repository": label} for name, version in versions.items()}
+    project.write("renv.lock", json.dumps({"R": r_base, "Packages": packages}))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reaches_cran", [True, False])
+@pytest.mark.parametrize(("top", "label"), [("cranio", "lab"), ("ppm", "RSPM"), ("packagemanager", "CRAN")])
+def test_a_private_namesake_is_replaced_only_on_request(project, repositories, top, label, reaches_cran):
+    if reaches_cran:
+        repositories.add("rlang", "0.4.0", files={"R/a.R": "public"})
+    repositories.add("rlang", "0.4.0", files={"R/a.R": "private"}, top=top)
+    lock_to_repository(project, f"{repositories.address}/{top}", label, rlang="0.4.0", dplyr="0.8.3")
+    for code in ("library(rlang)", "library(dplyr)"):
+        with pytest.raises(UnmetPin, match=f"/{top}, whose package is not that of CRAN"):
+            project.lock(code)
+    assert "conda-forge replaces" in " ".join(project.lock("library(rlang)", nearest=True).warnings)
+
+
+@pytest.mark.slow
+def test_a_mirror_under_any_name_works_and_is_asked_once(project, repositories):
+    for top, publisher in (("cran", "CRAN"), ("shelf", "RSPM")):
+        repositories.add("rlang", "0.4.0", f"Repository: {publisher}", {"R/a.R": "1"}, top=top, is_archived=True)
+        repositories.add("nests", "0.4", top=top)
+    lock_to_repository(project, f"{repositories.address}/shelf", rlang="0.4.0", nests="0.4")
+    for _ in range(2):
+        lock = project.lock("library(rlang); library(nests)")
+        assert (lock.versions["r-rlang"], lock.versions["r-nests"], lock.warnings) == ("0.4.0", "0.4", ())
+        shutil.rmtree(repositories.top / "shelf", ignore_errors=True)
+
+
+@pytest.mark.slow
+def test_a_mirror_that_no_longer_exists_is_replaced_with_a_note(project, repositories):
+    repositories.add("nests", "0.4")
+    lock_to_repository(project, f"{repositories.address}/mran/2020-01-01", nests="0.4")
+    (warning,) = project.lock("library(nests)").warnings
+    assert warning.startswith("CRAN replaces")
+
+
+@pytest.mark.slow
+def test_a_repository_whose_name_only_begins_like_bioconductor_is_named(project, repositories):
+    repositories.add("nests", "0.4", top="bioconductor/packages/3.10/bioc")
+    lock_to_repository(project, f"{repositories.address}/lab", "biochemistry", nests="0.4")
+    (warning,) = project.lock("library(nests)").warnings
+    assert warning.startswith("Bioconductor replaces")
+
+
+@pytest.mark.slow
+def test_a_private_package_stands_out_of_a_large_mirror(project, repositories):
+    for top in ("cran", "merged"):
+        repositories.add("rlang", "0.4.0", files={"R/a.R": top}, top=top)
+        sums = dict.fromkeys(["ancient", *(f"p{number}" for number in range(1000))], "0") | {"rlang": top}
+        listing = "".join(f"Package: {name}\nVersion: 1.0\nMD5sum: {md5}\n\n" for name, md5 in sums.items())
+        repositories.put(f"{top}/src/contrib/PACKAGES.gz", gzip.compress(listing.encode()))
+    lock_to_repository(project, f"{repositories.address}/merged", ancient="1.0")
+    assert not project.lock("library(ancient)").warnings
+    lock_to_repository(project, f"{repositories.address}/merged", rlang="0.4.0")
+    with pytest.raises(UnmetPin, match="not that of CRAN"):
+        project.lock("library(rlang)")
 
 
 def test_a_source_is_built_with_the_pinned_boost_even_with_nearest_versions(project, repositories):

@@ -27,11 +27,13 @@ from quorate.errors import InvalidField
 from quorate.files.saved_text import read_bytes
 from quorate.model.text_encodings import plain_bytes
 from quorate.scripts.languages.r.known_packages import PACKAGE_NAME
+from quorate.scripts.languages.r.locked_repositories import LockedRepository
 from quorate.scripts.languages.r.usage import RUsage
 
 ACTIVE_ENVIRONMENT = "the active conda environment"
 _VERSION = re.compile(r"\d+([.-]\d+){0,7}")
 _RUNTIME = re.compile(r"r-(?:(?P<version>\d(?:\.\d+){0,2})(?:-|$))?(?P<date>\d{4}-\d\d-\d\d)?")
+_ONLY_LIKE_BIOCONDUCTOR = re.compile(r"(?i)bioc(?!onductor|soft|ann|exp|workflows|books|containers|extra|$)")
 _INSTALLERS = ("renv", "remotes", "devtools", "BiocManager")
 """A job installs nothing, so it needs these only if its own code uses them."""
 
@@ -41,8 +43,8 @@ class RDeclarations:
     """What a project declares about R and its packages.
 
     `wishes` says where the source of a package is, if the project states a version or an origin. `snapshot` is the day
-    of CRAN that the project names. `own_package` is the name of the project, if that is a package. `foreign` has
-    the packages that are locked to another repository than CRAN, without a commit.
+    of CRAN that the project names. `own_package` is the name of the project, if that is a package. `repositories`
+    says where a lock has those packages from that a public package of the same name could replace.
     """
 
     requirements: list[Requirement] = field(default_factory=list)
@@ -50,7 +52,7 @@ class RDeclarations:
     sources: list[str] = field(default_factory=list)
     snapshot: datetime | None = None
     own_package: str = ""
-    foreign: list[str] = field(default_factory=list)
+    repositories: dict[str, LockedRepository] = field(default_factory=dict)
 
 
 class _LockedPackage(msgspec.Struct, rename="pascal"):
@@ -60,6 +62,7 @@ class _LockedPackage(msgspec.Struct, rename="pascal"):
     remote_host: str | None = None
     remote_username: str | None = None
     remote_repo: str | None = None
+    remote_repos: object = None
     remote_url: str | None = None
     remote_sha: str | None = None
     remote_subdir: str | None = None
@@ -70,17 +73,20 @@ class _LockedR(msgspec.Struct, rename="pascal"):
     version: str
     repositories: list[dict[str, object]] | dict[str, object] | None = None
 
-    def is_foreign(self, repository: str) -> bool:
-        """Return whether the lock has an address for this repository, and that is no known copy of CRAN.
-
-        The user's own mirror is known.
-        """
-        listed = self.repositories if isinstance(self.repositories, list) else []
-        text = " ".join([repository, *(str(one.get("URL")) for one in listed if one.get("Name") == repository)])
-        mirror = os.environ.get("QUORATE_CRAN_MIRROR", "").rstrip("/")
-        if mirror and mirror in (address.rstrip("/") for address in text.split()):
-            return False
-        return "/" in text and not re.search(r"(?i)[cm]ran|rspm|ppm|p3m|packagemanager|cloud\.r-", text)
+    def find_repository(self, package: _LockedPackage) -> LockedRepository:
+        """Return the repository that the lock records for a package."""
+        listed = self.repositories or {}
+        if isinstance(listed, list):
+            listed = {str(one.get("Name")): one.get("URL") for one in listed}
+        label = package.repository or ""
+        for address in (label, package.remote_repos, listed.get(label)):
+            if isinstance(address, str) and "/" in address:
+                return LockedRepository(label, (address,), is_doubtful=label != "CRAN")
+        if label in ("", "RSPM"):
+            # Posit's server marks its packages so under any name of the repository, and renv then tries each one.
+            addresses = (str(one) for name, one in listed.items() if "/" in str(one) and not name.startswith("BioC"))
+            return LockedRepository(label, tuple(addresses), is_doubtful=False)
+        return LockedRepository(label, (), is_doubtful=label != "CRAN")
 
 
 class _RenvLock(msgspec.Struct, rename="pascal"):
@@ -179,8 +185,9 @@ def _add_lock(lock: _RenvLock, source: str, declared: RDeclarations, fix: str) -
         declared.requirements.append(r_requirement(name, "declared", source, f"=={package.version}"))
         if name != "R":
             declared.wishes[name] = _locate_locked(name, package, str((lock.bioconductor or {}).get("Version")))
-            if declared.wishes[name].origin == "cran" and package.repository and lock.r.is_foreign(package.repository):
-                declared.foreign.append(name)
+            declared.repositories.pop(name, None)
+            if not declared.wishes[name].is_binding or _ONLY_LIKE_BIOCONDUCTOR.match(package.repository or ""):
+                declared.repositories[name] = lock.r.find_repository(package)
 
 
 def _locate_locked(name: str, package: _LockedPackage, release: str) -> SourceWish:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -11,12 +11,12 @@ from quorate.environments.conda.project import CondaProject
 from quorate.environments.conda.r_description import SourceWish
 from quorate.environments.conda.requirement import R_BASE, Need, Requirement, r_requirement
 from quorate.environments.version_options import VersionOptions
-from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
 from quorate.model.source_lock import ORIGIN_TITLES
 from quorate.scripts.languages.r.declarations import RDeclarations, read_active_environment, read_r_declarations
 from quorate.scripts.languages.r.known_packages import CONDA_PACKAGES, PACKAGE_NAME
 from quorate.scripts.languages.r.local_installation import warn_of_other_r, warn_of_own_settings
+from quorate.scripts.languages.r.locked_repositories import RepositoryCheck
 from quorate.scripts.languages.r.usage import RUsage, Use
 
 
@@ -35,11 +35,9 @@ class RNeeds(InterpreterNeeds):
             self._declared = read_active_environment()
         self.snapshot = self._declared.snapshot
         self.needs_compilers = self._usage.needs_compilers
-        if (foreign := self._declared.foreign) and options.nearest:
-            self.warnings.append(VersionNote(f"CRAN replaces the repository that the lock names for {some(foreign)}"))
-        for name in () if options.nearest else foreign:
-            obstacle = "it is locked to another repository, which only --nearest-versions replaces by CRAN"
-            self._declared.wishes[name] = SourceWish(name, obstacle=obstacle)
+        self._repositories = RepositoryCheck(self._declared.repositories, self._declared.wishes)
+        if not options.nearest:
+            self._declared.wishes |= self._repositories.list_obstacles()
 
     def add_sought(self, packages: Sequence[str]) -> None:
         self._usage.uses += (Use(name, "dependencies", True) for name in packages if PACKAGE_NAME.fullmatch(name))
@@ -74,15 +72,15 @@ class RNeeds(InterpreterNeeds):
     def default_origin(self) -> str:
         return "its library() calls" if self._usage.uses else super().default_origin
 
+    def warn_of_replaced(self, prebuilt: Collection[str], built: Collection[str]) -> Iterable[str]:
+        return self._repositories.warn_of_replaced(prebuilt, built)
+
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterator[str]:
         """Warn of packages from another source, and of the user's own R and its settings."""
         for name, wish in self.sources.items():
             if wish.reference and wish.origin != "bioconductor" and not wish.version and name in versions:
                 said = f"the code would install {wish.package} from {ORIGIN_TITLES[wish.origin]}"
                 yield VersionNote(f"{said}, but the job has {versions[name]} from conda-forge")
-        taken = [name for name in self._declared.foreign if f"r-{name.lower()}" in versions]
-        if taken and not self._options.nearest:
-            yield VersionNote(f"conda-forge replaces the repository that the lock names for {some(taken)}")
         if not self._has_project:
             return
         # The user's own version matters only if nothing has decided on that of the job.
