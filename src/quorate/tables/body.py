@@ -15,7 +15,7 @@ from quorate.tables.doubts import Choice, UnclearTable
 from quorate.tables.grid import Grid
 from quorate.tables.header import SAMPLE_ROWS, Header, has_years, header_of, offer_header
 from quorate.tables.options import ReadingOptions, RowRange
-from quorate.tables.selection import mark_rows, offer_skipping, offer_skipping_few
+from quorate.tables.selection import mark_rows, offer_skipping
 from quorate.tables.spelling import Kind, kind_of
 from quorate.tables.text_column import column_with
 
@@ -30,7 +30,6 @@ NOTE = re.compile(
     re.IGNORECASE,
 )
 BY_NUMBER = Choice({"header_row": "0", "missing": "drop-text"}, "read all rows, and number the columns 1, 2, ...")
-FROM_LEFT = Choice({"uneven": "keep"}, "assign the cells of such rows to the columns from the left")
 
 
 class Body(NamedTuple):
@@ -71,7 +70,7 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
         is_data[skipped[what]] = False
 
     skip("repeated header", sorted(at for row in header.rows for at in _copies(grid, row)))
-    is_wanted = _mark_wanted(grid, options)
+    is_wanted = mark_wanted(grid, options)
     if header.rows and (second := _second_header(grid, header, is_data & (is_wanted | bool(options.rows)))):
         # Named rows below another header would be read by the names of the first one.
         is_settled = options.rows and (is_wanted[second] or not is_wanted[second:].any())
@@ -80,7 +79,7 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
             choices = [offer_header(header.rows[0] + 1, first), offer_header(second + 1, "read the second table")]
             if not options.rows:
                 choices = [offer_skipping(options, [second + 1], "read both as one"), *choices, BY_NUMBER]
-            said = f"a second table begins in this row: {_show_row(grid, second)}"
+            said = f"a second table begins in this row: {show_row(grid, second)}"
             raise UnclearTable(said, field=f"row {second + 1} of {name}", choices=choices)
         skip("other tables", () if options.rows else range(second, grid.height))
     skip("notes", () if options.rows else sorted({*_footer(grid, header, np.flatnonzero(is_data)), *_comments(grid)}))
@@ -90,32 +89,29 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
             offer_skipping(options, RowRange(changed + 1, None), "read the rows above it"),
             offer_header(changed + 1, "read the rows below it"),
         ]
-        said = f"the header is repeated with different column names: {_show_row(grid, changed)}"
+        said = f"the header is repeated with different column names: {show_row(grid, changed)}"
         raise UnclearTable(said, field=f"row {changed + 1} of {name}", choices=choices)
     rows = np.flatnonzero(is_data)
     if len(grid.columns) == 1 and len(rows):  # here an empty row is a missing cell
         is_data[rows[0] : rows[-1]] |= grid.is_blank[rows[0] : rows[-1]]
-        return Body(np.flatnonzero(is_data), skipped)
-    if is_wanted[rows].any() and not options.uneven:
-        _require_even_rows(grid, header, rows[is_wanted[rows]], name, options)
-    return Body(rows, skipped)
+    return Body(np.flatnonzero(is_data), skipped)
 
 
-def _mark_wanted(grid: Grid, options: ReadingOptions) -> Any:
+def mark_wanted(grid: Grid, options: ReadingOptions) -> Any:
     """Return for each row of the grid whether `rows` and `skip_rows` leave it in."""
     numbers = np.arange(1, grid.height + 1)
     return mark_rows(options.rows or [RowRange(1, None)], numbers) & ~mark_rows(options.skip_rows, numbers)
 
 
-def _show_row(grid: Grid, at: int) -> str:
+def show_row(grid: Grid, at: int) -> str:
     return repr(" | ".join(filter(None, grid.row(at)))[:80])
 
 
-def split_quoted_rows(grid: Grid, header: Header, separator: str, name: str, options: ReadingOptions) -> Grid:
-    """Split the rows that a spreadsheet saved as one cell, if `uneven` says so. They would pass for gaps or notes."""
+def split_quoted_rows(grid: Grid, header: Header, separator: str, options: ReadingOptions) -> tuple[Grid, list[int]]:
+    """Split the rows that a spreadsheet saved as one cell, and list them. They would pass for gaps or notes."""
     split = {}
     width = grid.widths[header.rows or slice(None)].max()
-    is_lone = (grid.widths == 1) & _mark_wanted(grid, options)
+    is_lone = (grid.widths == 1) & mark_wanted(grid, options)
     lone = np.flatnonzero(is_lone[header.end :]) + header.end if width > 1 and separator != " " else []
     for at, cell in zip(lone, grid.columns[0].take(lone) if len(lone) else (), strict=True):
         cells = re.split(f"{re.escape(separator)}(?! )", cell)
@@ -123,19 +119,14 @@ def split_quoted_rows(grid: Grid, header: Header, separator: str, name: str, opt
         if is_row and Kind.NUMBER in map(kind_of, cells) and kind_of(cell) is not Kind.NUMBER:
             split[int(at)] = next(Dialect(separator, True).rows(cell), [])
     if not split:
-        return grid
-    if not options.uneven:
-        choices = [Choice({"uneven": "keep"}, "split such rows into their cells")]
-        choices += offer_skipping_few(options, [at + 1 for at in split], "of this kind")
-        field = f"row {min(split) + 1} of {name}"
-        raise UnclearTable("the whole row is quoted as one cell", field=field, choices=choices)
+        return grid, []
     columns = [list(column) for column in grid.columns]
     widths = grid.widths.copy()
     for at, cells in split.items():
         widths[at] = len(cells)
         for column, cell in zip(columns, cells, strict=False):
             column[at] = cell
-    return Grid(list(map(column_with, columns)), widths)
+    return Grid(list(map(column_with, columns)), widths), list(split)
 
 
 def _changed_header(grid: Grid, top: int, is_data: Any) -> int | None:
@@ -224,49 +215,3 @@ def _is_cut_sentence(grid: Grid, at: int, usual: int) -> bool:
     return any(column[at].startswith(" ") and not column[usual].startswith(" ") for column in grid.columns[1:2]) or (
         grid.widths[at] != grid.widths[usual]
     )
-
-
-def _require_even_rows(grid: Grid, header: Header, rows: Any, name: str, options: ReadingOptions) -> None:
-    """Raise UnclearTable for rows with more or fewer cells, whose numbers may stand in the wrong columns."""
-    named = header.rows or [rows[np.argsort(grid.widths[rows])[len(rows) // 2]]]
-    width = int(grid.widths[named].max())
-    widths = grid.widths[rows]
-    if widths.min() == widths.max() == width:
-        return
-    is_long = np.zeros(len(rows), bool)
-    # Where the last column may be empty, one separator too many pushes out an empty cell.
-    last = grid.columns[width - 1].take(rows).blanks()
-    if last.any():
-        is_long = (widths > max(width, np.median(widths))) & ~last
-    for column in grid.columns[width:]:
-        is_long |= ~column.take(rows).blanks()
-    for at in rows[is_long][:1]:
-        said = f"the row has {grid.widths[at]} cells and the header has {width}"
-        said += f": {_show_row(grid, at)}"
-        if not options.separator and 5 * np.count_nonzero(widths != width) > len(rows):
-            said += " (--separator may be needed)"
-        # If all rows are too long, nothing shows which columns lack their names.
-        is_all = widths.min() == widths.max()
-        choices = [BY_NUMBER] if is_all else offer_skipping_few(options, rows[is_long] + 1, "that are too long")
-        raise UnclearTable(said, field=f"row {at + 1} of {name}", choices=[FROM_LEFT, *choices])
-    names = grid.row(named[0])
-    needed = max(at for at, cell in enumerate(names, 1) if cell)
-    if widths.max() == widths.min() > 1 and len(rows) > 2:
-        return
-    short = rows[widths < needed]
-    # Some programs never write the empty cells at the end of a row.
-    is_habit = len(short) > 2 and not grid.columns[needed - 1].take(rows[widths >= needed]).blanks().any()
-    shifted = None if is_habit else next((at for at in short if _may_be_shifted(grid, header, at)), None)
-    if shifted is None and (options.missing or not len(short)):
-        return
-    at = short[0] if shifted is None else shifted
-    said = f"the row has {grid.widths[at]} cells and the header has {width}, so column {names[needed - 1]} is missing"
-    choices = [Choice({"missing": "drop"}, "treat the last cells as missing")] if shifted is None else [FROM_LEFT]
-    choices += offer_skipping_few(options, short + 1, "that are too short")
-    raise UnclearTable(said, field=f"row {at + 1} of {name}", choices=choices)
-
-
-def _may_be_shifted(grid: Grid, header: Header, at: int) -> bool:
-    """Return whether the last number of a short row would also fit the next column."""
-    numbers = [column for column, kind in enumerate(grid.kinds(at)) if kind is Kind.NUMBER]
-    return bool(numbers) and numbers[-1] + 1 in header.numeric

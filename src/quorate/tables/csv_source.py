@@ -6,6 +6,7 @@ import codecs
 import re
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -13,11 +14,13 @@ from typing import Any
 import numpy as np
 
 from quorate.errors import BadTable
-from quorate.tables.body import body_of, find_header, split_quoted_rows
+from quorate.tables.alignment import align_grid
+from quorate.tables.body import body_of, find_header, mark_wanted, split_quoted_rows
 from quorate.tables.dialect import NO_SEPARATOR, dialect_of, sample_of
+from quorate.tables.doubts import Choice, UnclearTable
 from quorate.tables.encoding import other_readings, utf8_of
 from quorate.tables.grid import Grid, grid_of, require_no_merged_rows
-from quorate.tables.header import SAMPLE_ROWS, names_of
+from quorate.tables.header import SAMPLE_ROWS, header_of, names_of
 from quorate.tables.numbers import Numbers
 from quorate.tables.options import ReadingOptions
 from quorate.tables.selection import offer_skipping_few, require_rows
@@ -26,6 +29,7 @@ from quorate.tables.text_column import TextColumn, column_with
 from quorate.tables.text_numbers import numbers_of, proved_marks
 from quorate.tables.total_labels import labels_of
 from quorate.tables.totals import Totals, totals_of
+from quorate.tables.uneven_rows import REPAIR, UnevenRows
 
 TOTAL_COLUMNS_MAX = 24
 SEPARATED = {",": "commas", ";": "semicolons", "\t": "tabs", " ": "spaces", NO_SEPARATOR: "one column"}
@@ -38,18 +42,23 @@ class CsvSource(Source):
         super().__init__()
         self._options = options
         data, self._encoding = utf8_of(data, name, options.encoding)
-        self._grid, self._separator = split_text(data, name, options)
+        self._grid, self._separator, data = _split_text(data, name, options)
         self.numbering = range(1, self._grid.height + 1)
         require_rows(options, self.numbering)
         self._header = find_header(self._grid, name, options)
         self.header_doubt = self._header.doubt
+        words = self._grid
         try:
-            self._grid = split_quoted_rows(self._grid, self._header, self._separator, name, options)
+            self._grid, quoted = split_quoted_rows(self._grid, self._header, self._separator, options)
             self._body = body_of(self._grid, self._header, name, options)
+            is_aligned = self._separator == " " and self._align(data, name)
+            self._uneven = self._check_lengths(quoted, name)
         except BadTable as refusal:
             raise self.header_doubt or refusal from None
         self.rows = self._body.rows + 1
-        self.aliases = names_of(self._grid, self._header)
+        self.aliases = aliases = names_of(self._grid, self._header)
+        if is_aligned and self._header.rows:
+            self._keep_word_aliases(aliases, words)
         self.names = [names[0] for names in self.aliases]
         self.skipped = [
             f"{what} in {rows_in_words(rows + 1)}" for what, rows in self._body.skipped.items() if len(rows)
@@ -59,6 +68,56 @@ class CsvSource(Source):
         separated = SEPARATED.get(self._separator, f"separator {self._separator!r}")
         self.form = ", ".join(filter(None, (self._encoding, separated, self._header_words)))
         self.is_plain = top == [1] and self._separator in (",", NO_SEPARATOR) and not self._encoding
+        if is_aligned:
+            self.form += ", cells read by their positions"
+        elif len(self._uneven) and (options.uneven or self._separator == " "):
+            self.form += f", cells assigned from the left in the uneven {rows_in_words(self._uneven + 1)}"
+            self.is_plain = False
+
+    def _list_wanted(self) -> Any:
+        return self._body.rows[mark_wanted(self._grid, self._options)[self._body.rows]]
+
+    def _align(self, data: bytes, name: str) -> bool:
+        """Cut the rows by position if they are aligned, and return whether they are."""
+        wanted = self._list_wanted()
+        # Rows that are left out help to show the columns, unless they are the ones that break the alignment.
+        for rows in [self._body.rows, wanted] if len(wanted) < len(self._body.rows) else [wanted]:
+            if grid := align_grid(data, self._grid, self._header, rows, name, self._options):
+                self._grid = grid
+                is_other = ~np.isin(np.arange(grid.height), rows)
+                self._header = self._header._replace(numeric=header_of(grid, name, 0, is_other).numeric)
+                return True
+        return False
+
+    def _keep_word_aliases(self, aliases: list[list[str]], words: Grid) -> None:
+        """Keep the names and numbers that a split at every space gives, where they mean the same cells.
+
+        Commands that were written for release 0.5.0 use them.
+        """
+        for names, word in zip(aliases, words.row(self._header.rows[-1]), strict=False):
+            if word in names[0].split():
+                names.insert(1, word)
+        rows = self._list_wanted()[:SAMPLE_ROWS]
+        lengths = {tuple(len(cell.split()) for cell in self._grid.row(at)) for at in rows}
+        if len(lengths) == 1 and sum(counts := lengths.pop()) == words.widths[rows[0]]:
+            for index, names in enumerate(aliases):
+                names[-1:] = [f"column {sum(counts[:index]) + 1}"] if counts[index] else []
+
+    def _check_lengths(self, quoted: list[int], name: str) -> Any:
+        """Return the uneven rows that are read from the left. Raises UnclearTable if the options do not allow that."""
+        rows = self._list_wanted()
+        if len(self._grid.columns) == 1 or not len(rows):
+            return rows[:0]
+        uneven = UnevenRows(self._grid, self._header, rows, self._separator)
+        if not self._options.uneven:
+            # This comes first, because the option that splits quoted rows also accepts every uneven row.
+            uneven.require_none(name, self._options)
+            if quoted:
+                choices = [Choice({"uneven": "keep"}, "split such rows into their cells")]
+                choices += offer_skipping_few(self._options, [at + 1 for at in quoted], "of this kind")
+                field = f"row {quoted[0] + 1} of {name}"
+                raise UnclearTable("the whole row is quoted as one cell", field=field, choices=choices)
+        return uneven.rows
 
     def cells(self, index: int) -> TextColumn:
         return self._grid.columns[index].take(self._body.rows)
@@ -134,12 +193,27 @@ class CsvSource(Source):
                 return f"pass --encoding {encoding}"
         for sign, word in {";": "';'", ",": ",", "\t": "tab", "|": "'|'", ":": ":", " ": "space"}.items():
             if len(self.names) == 1 and wanted in map(folded, header.split(sign)):
-                return f"the only column is {self.names[0][:80]!r}; to split it, pass --separator {word}"
+                said = f"the only column is {self.names[0][:80]!r}"
+                if sign == " " and self._may_shift_at_spaces():
+                    return f"{said}, and its rows do not have one word for each name; {REPAIR}"
+                return f"{said}; to split it, pass --separator {word}"
         return ""
+
+    def _may_shift_at_spaces(self) -> bool:
+        """Return whether `--separator space` would read uneven rows from the left without a question."""
+        text = "\n".join(self._grid.columns[0]).encode()
+        with suppress(BadTable):
+            return bool(len(CsvSource(text, "", replace(self._options, separator=" ", encoding="utf-8"))._uneven))
+        return False
 
 
 def split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, str]:
     """Split UTF-8 text into cells, and return them with their separator."""
+    return _split_text(data, name, options)[:2]
+
+
+def _split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, str, bytes]:
+    """Return the cells, their separator, and the text as it was split."""
     data = data.rstrip(b"\x1a")
     if codecs.BOM_UTF8[0] in data:
         data = data.replace(b"\n" + codecs.BOM_UTF8, b"\n")  # files that were joined
@@ -157,7 +231,7 @@ def split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, s
     grid = grid_of(data, name, dialect, sample)
     if not options.quotes and b'"' in data:
         require_no_merged_rows(grid, dialect.separator, name)
-    return grid, dialect.separator
+    return grid, dialect.separator, data
 
 
 def _has_row_names(sample: str, separator: str) -> bool:
@@ -168,7 +242,9 @@ def _has_row_names(sample: str, separator: str) -> bool:
     lines = sample.splitlines()
     if separator == "," and all(re.search(r"\d,\d", line) for line in lines[1:]):
         return False
-    if len(lines) < 3 or not all(line.startswith('"') and line[-1] != separator for line in lines):
+    if len(lines) < 3 or not all(line.startswith('"') for line in lines):
+        return False
+    if lines[0][-1] == separator or all(line[-1] == separator for line in lines[1:]):  # it merely ends each row
         return False
     counts = [re.sub('"[^"]*"', "", line).count(separator) for line in lines]
     return counts[0] > 0 and set(counts[1:]) == {counts[0] + 1}

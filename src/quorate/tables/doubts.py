@@ -37,13 +37,14 @@ class UnclearTable(BadTable):
     """A table can be read in several ways. `message` shows the row or sheet, and `choices` has the ways.
 
     If a choice leaves all rows and values as they are, it comes first. `fix` names those that fit on ten lines.
+    `repair` says how to correct the file where no option can read all of it. There may then be no choice.
     """
 
-    def __init__(self, message: str, *, field: str, choices: Sequence[Choice]) -> None:
+    def __init__(self, message: str, *, field: str, choices: Sequence[Choice], repair: str = "") -> None:
         super().__init__(_shorten(message, 300), field=_shorten(field, 160))
         self.choices = tuple(choices)
         rest = "--json to list all options (`choices` in Python)"
-        room = QUESTION_LETTERS_MAX - len(self.message) - len(self.field) - len(rest)
+        room = QUESTION_LETTERS_MAX - len(self.message) - len(self.field) - len(rest) - len(repair)
         offers = []
         for choice in choices:
             length = len(f", or {choice.flags} to {choice.meaning}")
@@ -51,6 +52,8 @@ class UnclearTable(BadTable):
                 offers.append(f"{choice.spellings} to {choice.meaning}")
                 room -= length
         self.fix = "pass " + ", or ".join(offers if len(offers) == len(choices) else [*offers, rest])
+        if repair:
+            self.fix = f"{repair}, or {self.fix}" if choices else repair
 
 
 def _shorten(text: str, letters: int) -> str:

@@ -110,7 +110,7 @@ def test_a_firm_named_total_is_never_dropped() -> None:
 
 
 def test_a_short_row_whose_numbers_may_have_moved_is_no_gap() -> None:
-    with pytest.raises(BadTable, match=r"row 3.*--uneven keep"):
+    with pytest.raises(BadTable, match=r"row 3.*which cell is missing"):
         values("key,v,w/a,3,140/b,250/c,4,170", missing="drop")
     assert values("key,v,w/a,3,140/b,5/c,4/d,1", missing="drop") == [3, 5, 4, 1]
 

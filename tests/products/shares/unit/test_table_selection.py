@@ -104,7 +104,8 @@ def test_a_factor_or_a_unit_is_no_footnote(cell: str) -> None:
         ("k,v\na,€3\nb,¥500\nc,€4\n", [7]),
         ("k;v\na;1.5\nb;2,25\nc;3.5\n", [5]),
         ("k;v\na;1.250\n", [1.25, 1250]),
-        ("k,v\na,31\nb,14,x\nc,7\nd,100\n", [152, 138]),
+        ("k,v\na,31\nb,14,late\nc,7\nd,100\n", [152, 138]),
+        ("k,v\na,31\nb,14,x\nc,7\nd,100\n", [138]),  # x marks a missing number, which may have been pushed out
         ('k,v\na,31\n"b,14"\nc,7\n', [52, 38]),
         ("k,v,w\na,31,1\nb,14,5\nk,v,x\nc,7,9\n", [52, 45, 7]),
     ],

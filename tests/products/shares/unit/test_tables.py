@@ -54,7 +54,7 @@ def test_csv_is_read_as_spreadsheets_and_windows_save_it(tmp_path: Path, content
         ("a,b\n1,2\n3,NaN\n", "row 3 of t.csv, column b: the cell is NaN"),
         ("a,b\n1,old\n", "row 2 of t.csv, column b: 'old' is not a number"),
         ("a,b\n1,inf\n", "'inf' is not a number"),
-        ("a,b\n1,2\n3\n", "row 3 of t.csv: .* column b is missing"),
+        ("a,b\n1,2\n3\n", "row 3 of t.csv: .* which cell is missing"),
         ("a,b\n1,2\n3,4,5\n", "row 3 of t.csv: the row has 3 cells"),
         ("a,b\nx,2\nTotal,3\n", "row 3 of t.csv: the table seems to contain a total"),
         ('b,a\n1,"x\n2,y\n', "--quotes text"),
