@@ -107,6 +107,7 @@ open("total.txt", "w").write(f"{total} {time.gmtime().tm_year > 2001}")
     assert Path("results/total.txt").read_text() == "123 True"
     assert b"100" not in read_bundle().values()
     rerun_with_private_file(author)
+    Path(BUNDLE).unlink()  # the pseudonym has signed it, so the author may not replace it
     assert list_skipped(author.run(f"publish {BUNDLE} {options}")) == ["a.py"]
     rerun_with_private_file(author)
     assert list_skipped(author.run(f"publish {BUNDLE} {options} --force")) == []
