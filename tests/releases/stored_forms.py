@@ -92,7 +92,7 @@ OTHERS = {
     "hosted run": "cli.hosts.tickets:Ticket",
     "project state": "publishing.project_record:ProjectState",
     "project step": "publishing.step_results:StepResult",
-    "quorate.toml": "cli.jobs.saved_command:SavedCommand",
+    "quorate.toml": "publishing.saved_command:SavedCommand",
     "bundle opening": "bundle.format:Opening",
     "bundle outcome": "bundle.format:RunOutcome",
     "bundle receipt": "bundle.format:ReceiptFile",

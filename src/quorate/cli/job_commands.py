@@ -3,8 +3,6 @@
 The main help page and the front of the warm process need them without loading the commands' code.
 """
 
-SAVED_COMMAND_FILE = "quorate.toml"
-"""Its command is what `run` runs without a program."""
 JOB_COMMANDS = {
     "run": (
         "Run a script or program with your files, on a network or here.\n\nIt prints the program's output and saves "

@@ -7,9 +7,9 @@ from typing import Annotated
 from cyclopts import App, Parameter
 
 from quorate import errors
-from quorate.cli.job_commands import SAVED_COMMAND_FILE
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ASKED, epilogue
+from quorate.files.project_files import SAVED_COMMAND_FILE
 
 app = App(
     name="publish",
@@ -46,15 +46,17 @@ def publish(
     """Write the bundle of the command that is saved in quorate.toml.
 
     This is quorate run --bundle with the saved command, which quorate run --save PROGRAM writes. It runs on this
-    machine. The options add to the saved ones for this bundle only.
+    machine. The options add to the saved ones for this bundle only, but what you withhold stays withheld. At a
+    terminal, you are asked which of the outputs that derive from withheld data may be public.
 
     Parameters
     ----------
     withhold
-        A data file, output or directory that is left out of the bundle. Repeatable.
+        A data file, output or directory that is left out of this and later bundles, or `stdout` for the printed
+        output. Repeatable.
     disclose
-        Publish this file although git ignores it, it lies outside the project, it looks secret or it repeats rows of a
-        withheld table. Repeatable.
+        Publish this file although git ignores it, it lies outside the project, it looks secret, it was withheld, or
+        it repeats withheld data. Repeatable.
     file
         An input file that is not to be taken for an old result. Repeatable.
     out

@@ -12,11 +12,13 @@ confirmation.py    runs each step again as a reader will; `probes` tells its dat
 bundle_contents.py divides the files into public and private ones, and names them
 version_changes.py what readers are told of versions that are not the project's
 disclosure.py      asks for consent; `notebooks` removes stored outputs
+decisions.py       what the author withholds from all bundles; `saved_command` reads and writes `quorate.toml`
+derived_outputs.py finds the outputs that derive from withheld files, and asks about them
 making.py          signs and writes; also makes the bundles of requests and of WebAssembly, which observe nothing
 rerunning.py       from a bundle to a comparison; `rerun_inputs` and `checkouts` supply the reader's own files
 writing.py         writes the zip, also for a job that providers have voted on
 recipe_runs.py     translates between a job and a recipe; `open_editions` warns if no release can rerun it
-withholding.py     keeps files and secrets out of a bundle; `withheld_rows` finds their rows in other files
+withholding.py     keeps files and secrets out of a bundle; `leaks/` finds their data in other files
 large_copies.py    the directory of large files beside the zip
 needed_limits.py   the memory, time and space that a recipe records
 packages.py        gets the runtime and packages of a recipe, and archives them; `first_use` does it as a pipeline

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,12 +15,16 @@ from quorate.bundle.signatures import check_signature, did_of_key, sign_again
 from quorate.bundle.verify import check_bundle
 from quorate.bundle.writer import add_evidence, write_bundle
 from quorate.errors import BadBundle, PolicyRefused, WrongKey
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.publishing import withholding
+from quorate.publishing import decisions, withholding
 from quorate.publishing.citation import CITATION_FILE, read_citation
+from quorate.publishing.decisions import Consent
+from quorate.publishing.derived_outputs import decide, find_private_steps, is_among, list_derived
 from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent, write_options
 from quorate.publishing.large_copies import draft_large_folder
 from quorate.publishing.making import MadeBundle
+from quorate.publishing.progress import Progress
 from quorate.publishing.project_view import is_users_file
 from quorate.publishing.signing_key import load_signing_key
 from quorate.publishing.writing import keep_signatures, require_free_place
@@ -31,11 +35,9 @@ class LocalProject(NamedTuple):
 
     sent: Mapping[Path, str]
     named: Collection[str]
-    disclosed: Sequence[str]
-    withheld: Sequence[str]
 
 
-def adopt_bundle(fetched: Path, path: Path, project: LocalProject, ask: Callable[[str], bool] | None) -> MadeBundle:
+def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Consent, progress: Progress) -> MadeBundle:
     """Check the host's bundle, and write it to `path` with the user's signature in place of the host's.
 
     Raises a UserError or a WorldError.
@@ -48,12 +50,14 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, ask: Callable
             "made"
         ] or bundle.large_files.keys() != bundle.large_copies.keys():
             raise BadBundle("the host has returned an incomplete bundle", field="bundle", fix="repeat the command")
-        if report.citation and not read_citation(project.withheld, lambda label, text: None):  # as for a pseudonym
+        if report.citation and not read_citation(consent.private_names, lambda label, text: None):  # as for a pseudonym
             said = "the host's bundle names the authors, which a bundle of this machine would not do"
             raise PolicyRefused(said, field="bundle", fix=f"add --withhold {CITATION_FILE}")
         public = list(_list_public_files(bundle, project))
-        _require_withheld(public, project.withheld)
-        require_consent(public, project.disclosed, ask)
+        _require_withheld(public, consent.private_names)
+        decisions.save_withheld(consent.withheld, progress)
+        derived = _decide_derived(bundle, consent, progress)
+        require_consent(public, consent.disclosed, consent.ask)
         files = {name: bundle.read(name) for name in bundle.contents}
         signature = sign_again(files.pop(next(name for name in files if name.startswith(layout.SIGNATURES))), key)
         files[name_by_content(layout.SIGNATURES, signature)] = signature
@@ -71,7 +75,8 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, ask: Callable
         opening=withholding.opening_beside(path) if private else None,
         large_folder=locate_large_folder(path) if report.large_files else None,
         public=(*(file.name for file in public[:-2]), *([CITATION_FILE] if report.citation else [])),
-        private=tuple(map(name_of, private)),
+        private=tuple(map(withholding.name_output, private)),
+        derived=tuple(derived),
     )
 
 
@@ -110,6 +115,28 @@ def _list_public_files(bundle: Bundle, project: LocalProject) -> Iterator[Public
         yield PublicFile(name_of(path), None, read_head(layout.OUTPUTS + path), False)
     yield PublicFile(STDOUT, None, read_head(layout.STDOUT), False)
     yield PublicFile(LOG, None, read_head(layout.LOG), False)
+
+
+def _decide_derived(bundle: Bundle, consent: Consent, progress: Progress) -> list[str]:
+    """Return the public outputs that derive from withheld files. Raises PolicyRefused if one is to stay private."""
+    outcome = bundle.outcome
+    steps = (outcome.report or layout.NO_REPORT).steps
+    withheld = {*(file.path for file in bundle.recipe.withheld), *(file.path for file in outcome.withheld)}
+    public = [file.path for file in outcome.files if not file.is_withheld]
+    derived = [*map(name_of, list_derived(steps, withheld, public))]
+    if outcome.stdout.size_bytes and (find_private_steps(steps, withheld) if steps else withheld):
+        derived.append(STDOUT)
+    earlier = {*consent.decisions.private_outputs, *consent.private_names}
+    names = [*map(name_of, public), *([STDOUT] if outcome.stdout.size_bytes else [])]
+    private: Sequence[str] = [name for name in names if is_among(name, earlier)]
+    if not private:
+        answers = decide(derived, {}, consent)
+        decisions.save_answers(answers.private, answers.public, progress)
+        private = answers.private
+    if private:
+        said = f"no bundle was written, because the host has made it before you withheld {some(private)}"
+        raise PolicyRefused(said, field="withhold", fix="repeat the command; the host skips the finished steps")
+    return derived
 
 
 def _require_withheld(public: Sequence[PublicFile], withheld: Sequence[str]) -> None:

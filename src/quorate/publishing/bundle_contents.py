@@ -5,10 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
-import posixpath
-import re
-from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 
@@ -16,20 +13,37 @@ from msgspec.structs import replace
 
 from quorate import errors
 from quorate.bundle.code_files import is_code
-from quorate.bundle.format import InputFile, NativeRuntime, RunReport, content_of
+from quorate.bundle.format import WITHHELD_STDOUT, InputFile, NativeRuntime, RunReport, StepFiles
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
-from quorate.client.results.large_files import hash_content, list_contents, measure_content
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import (
+    FileContent,
+    FolderSource,
+    ResultFiles,
+    hash_content,
+    list_contents,
+    measure_content,
+)
 from quorate.execute.native.array_elements import move_path
 from quorate.execute.native.step_chain import list_outputs
-from quorate.files.file_formatting import plural, printable, some
+from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
-from quorate.files.user_notes import ImportantNote
+from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.guest.starter import SENT_DOWNLOADS
-from quorate.model.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MIB
-from quorate.publishing import withholding
+from quorate.publishing import decisions, withholding
 from quorate.publishing.citation import CITATION_FILE
+from quorate.publishing.decisions import Consent
+from quorate.publishing.derived_outputs import (
+    JOURNAL_SUFFIXES,
+    decide,
+    find_private_steps,
+    group_names,
+    is_among,
+    list_derived,
+    name_database,
+)
 from quorate.publishing.disclosure import (
     LOG,
     STDOUT,
@@ -38,17 +52,17 @@ from quorate.publishing.disclosure import (
     require_consent,
     require_numba_consent,
 )
+from quorate.publishing.leaks.search import Findings, LeakSearch
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.project_runs import ProjectRun
 from quorate.publishing.project_view import is_users_file, list_parents
 from quorate.publishing.recipe_runs import RecipeRun
+from quorate.publishing.step_files import group_steps, list_step_files
 from quorate.publishing.writing import describe_outcome, require_acceptable_recipe
 from quorate.scripts.job_files import placed
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 
-NAMES_MAX = 30
-"""With more files of a kind, the author sees their directories."""
 UNREAD_FILES_MAX = 100
 UNREAD_BYTES_MAX = 64 * MIB
 """So much of the withheld files that no step has read is compared with the public ones."""
@@ -71,6 +85,10 @@ class BundleContents:
         self._withheld_inputs: set[str] = set()
         self._withheld_outputs: set[str] = set()
         self._withheld_names: set[str] = set()
+        self._answered: set[str] = set()
+        """The withheld outputs that are private only by an answer. A public one may have the same content."""
+        self._newly_public: list[str] = []
+        self._steps = list_step_files(run.steps, {file.path for file in recipe.recipe.inputs}, set(self._result.files))
         self._unread: dict[str, bytes] = {}
         self._unused: list[str] = []
         self.salts: dict[str, str] = {}
@@ -82,7 +100,26 @@ class BundleContents:
 
     @property
     def private(self) -> tuple[str, ...]:
-        return tuple(map(name_of, sorted(self._withheld_inputs | self._withheld_outputs)))
+        return tuple(map(withholding.name_output, sorted(self._withheld_inputs | self._withheld_outputs)))
+
+    @property
+    def derived(self) -> tuple[str, ...]:
+        """The public outputs of the steps that have read a withheld file, also through earlier steps."""
+        withheld = self._withheld_inputs | self._withheld_outputs
+        names = tuple(map(name_of, list_derived(self._steps, withheld, self._public_outputs)))
+        groups = group_steps(self._run.steps)
+        steps = [step for number in find_private_steps(self._steps, withheld) for step in groups[number - 1]]
+        has_printed = any(step.result.done.output and not step.folder for step in steps) if self._steps else withheld
+        return (*names, STDOUT) if has_printed and self.result.written else names
+
+    @property
+    def result(self) -> Element:
+        """The result as the bundle records it."""
+        return withholding.move_stdout(self._result) if self._withholds_stdout else self._result
+
+    @property
+    def _withholds_stdout(self) -> bool:
+        return WITHHELD_STDOUT in self._withheld_outputs and WITHHELD_STDOUT not in self._result.files
 
     @property
     def output_salts(self) -> dict[str, str]:
@@ -96,69 +133,170 @@ class BundleContents:
     def _public_outputs(self) -> list[str]:
         return [path for path in self._result.files if path not in self._withheld_outputs]
 
-    def withhold(self, names: Sequence[str], record: ProjectRecord, out: Path | None) -> RecipeRun:
-        """Return the recipe with salted digests for the named inputs. Raises a UserError if a name matches nothing.
+    def list_steps(self) -> tuple[StepFiles, ...]:
+        """Return what each step has read and written. Readers demand a writer for a withheld standard output too."""
+        if not (self._steps and self._withholds_stdout):
+            return self._steps
+        *earlier, last = self._steps
+        return (*earlier, replace(last, wrote=tuple(sorted((*last.wrote, WITHHELD_STDOUT)))))
+
+    def withhold(self, consent: Consent, record: ProjectRecord, out: Path | None) -> None:
+        """Mark the private files. Raises a UserError if a name of the command matches nothing.
 
         An output may also be named as it was saved, in `out` or beside a file of the user.
         """
-        for name in names:
-            self._find_withheld(name, record, out)
-            self._read_unused_files(name, record)
-            self.log = None  # a warning may quote the data
-        if paths := sorted(self._withheld_inputs | self._withheld_outputs):
-            self.salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)
-        salts = {path: self.salts[path] for path in self._withheld_inputs}
-        return withholding.withhold(self._recipe, salts, has_named_seed=True)
+        for name in dict.fromkeys(consent.private_names):
+            if name == STDOUT:
+                self._withhold_stdout()
+            if self._find_withheld(name, record, out) or name == STDOUT:
+                self._read_unused_files(name, record)
+                self.log = None  # a warning may quote the data
+            elif name in consent.withheld:
+                said = f"the run has no input or output {name} to withhold"
+                fix = "pass --withhold the name that the script uses, and correct the name if it is in quorate.toml"
+                raise errors.InvalidField(said, field="withhold", fix=fix)
+        private = self._withheld_inputs | self._withheld_outputs
+        journals = {path + suffix for path in private for suffix in JOURNAL_SUFFIXES}
+        for path in journals.intersection((*self._inputs, *self._result.files)):
+            self._find_withheld(name_of(path), record, out)
+        self._apply_answers(consent.decisions.private_outputs)
 
-    def check(
-        self, recipe: RecipeRun, disclosed: Sequence[str], ask: Callable[[str], bool] | None, progress: Progress
-    ) -> None:
-        """Raise a UserError if the bundle would publish something private, or if readers would refuse it."""
-        result = self._result
+    def review(self, consent: Consent, progress: Progress) -> RecipeRun:
+        """Get the author's missing decisions, and return the recipe with salted digests for the withheld inputs.
+
+        Raises a UserError if the bundle would publish something private, or if readers would refuse it.
+        """
+        recipe = self._salt_inputs()
         withholding.require_no_secret_settings(recipe)
         require_acceptable_recipe(recipe)
-        if names := list_undisclosed(map(name_of, sorted(self._withheld_names)), disclosed):
+        if not consent.is_hosted:
+            decisions.save_withheld(consent.withheld, progress)
+        if names := list_undisclosed(map(name_of, sorted(self._withheld_names)), consent.disclosed):
             said = f"the run lists or tests the withheld {some(names)}, so the bundle would publish those names"
             fix = (
                 "let the script name the files that it needs, or add --disclose with their directory to allow the names"
             )
             raise errors.PolicyRefused(said, field="withhold", fix=fix)
-        # The steps may have read a copy or an extract of a withheld file, and not that file itself.
-        inputs = (
-            *recipe.recipe.inputs,
-            *(InputFile(path, "", None) for path in self._unread if path not in recipe.files),
-        )
-        files = {**self._unread, **recipe.files}
-        guarded = dataclasses.replace(recipe, recipe=replace(recipe.recipe, inputs=inputs), files=files)
-        withholding.require_no_copies(guarded, result.written, result.files, self._withheld_outputs)
-        unread = withholding.require_no_withheld_rows(
-            guarded, result.written, result.files, self._withheld_outputs, disclosed
-        )
+        findings = self._search(consent.disclosed, progress)
+        if not consent.is_hosted:
+            leaking = {name_database(name): leak.what for name, leak in findings.leaks.items()}
+            answers = decide(self.derived, leaking, consent)
+            decisions.save_answers(answers.private, answers.public, progress)
+            self._apply_answers(answers.private)
+            recipe = self._salt_inputs()
+        self._require_no_leaks(recipe, findings)
         public = list(self._list_public_files())
-        if guarded.recipe.withheld or self._withheld_outputs:
-            require_numba_consent(public, disclosed)
-        require_consent(public, disclosed, ask)
-        if unread:
-            progress(
-                "note",
-                ImportantNote(f"{some(unread)} could not be searched for withheld rows; check the results yourself"),
+        if self.private or self._unread:
+            require_numba_consent(public, consent.disclosed)
+        require_consent(public, consent.disclosed, consent.ask)
+        self._report_doubts(findings, consent, progress)
+        return recipe
+
+    def _salt_inputs(self) -> RecipeRun:
+        if paths := sorted(self._withheld_inputs | self._withheld_outputs):
+            self.salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)
+        salts = {path: self.salts[path] for path in self._withheld_inputs}
+        return withholding.withhold(self._recipe, salts, has_named_seed=True)
+
+    def _withhold_stdout(self) -> None:
+        if WITHHELD_STDOUT in self._result.files:
+            said = f"the printed output cannot be withheld, because the run writes a file {WITHHELD_STDOUT}"
+            raise errors.PolicyRefused(said, field="withhold", fix="give that file another name")
+        if self._result.written:
+            self._withheld_outputs.add(WITHHELD_STDOUT)
+
+    def _apply_answers(self, private: Sequence[str]) -> None:
+        """Withhold the outputs that the answers cover, also where this command reads them as inputs."""
+        answers = set(private)
+        earlier = set(self._withheld_outputs)
+        self._withheld_outputs.update(path for path in self._result.files if is_among(name_of(path), answers))
+        if STDOUT in answers:
+            self._withhold_stdout()
+        self._answered |= self._withheld_outputs - earlier
+        exact = {one for one in answers if not one.startswith("*")}  # data and code lie in the top directory too
+        self._withhold_inputs([path for path in self._inputs if is_among(name_of(path), exact)])
+        if self.private:
+            self.log = None
+
+    def _withhold_inputs(self, paths: Sequence[str]) -> None:
+        if large := next((path for path in paths if path in self._recipe.large), ""):
+            raise withholding.describe_large_file(large, locate_large_folder(self._path))
+        self._withheld_inputs.update(paths)
+
+    def _search(self, disclosed: Sequence[str], progress: Progress) -> Findings:
+        """Search all that is public and not disclosed. Raises PolicyRefused if the names of the outputs are a leak."""
+        recipe = self._recipe
+        # The steps may have read a copy or an extract of a withheld file, and not that file itself.
+        withheld = self._unread | {path: recipe.files[path] for path in sorted(self._withheld_inputs)}
+        if not withheld:
+            return Findings({}, [])
+        progress("searching", WaitingNote("the public files for withheld data"))
+        search = LeakSearch({name_of(path): content for path, content in withheld.items()})
+        if search.unread:
+            said = (
+                f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
             )
+            progress("note", ImportantNote(f"{said}; check them yourself"))
+        names = list_undisclosed(map(name_of, self._result.files), disclosed)
+        if leak := search.search_names(names):
+            said = f"the names of the outputs, which are always public, repeat {leak.what} of {printable(leak.source)}"
+            fix = "let the script number its files, or add --disclose with their directory to allow the names"
+            raise errors.PolicyRefused(said, field="withhold", fix=fix)
+        contents = list_contents(self._result.files)
+        outputs = [(name_of(path), _locate(contents[path])) for path in self._public_outputs]
+        inputs = [
+            (name_of(path), recipe.large[path].place if path in recipe.large else recipe.files[path])
+            for path in withholding.list_public_inputs(recipe)
+            if path not in self._withheld_inputs
+        ]
+        allowed = set(map(os.path.abspath, disclosed))
+        files = [*outputs, (STDOUT, self.result.written), *inputs]
+        return search.search([file for file in files if os.path.abspath(file[0]) not in allowed], set(self.derived))
+
+    def _require_no_leaks(self, recipe: RecipeRun, findings: Findings) -> None:
+        unread = (InputFile(path, "", None) for path in self._unread if path not in recipe.files)
+        listed = replace(recipe.recipe, inputs=(*recipe.recipe.inputs, *unread))
+        guarded = dataclasses.replace(recipe, recipe=listed, files={**self._unread, **recipe.files})
+        outputs = {path: one for path, one in list_contents(self._result.files).items() if path not in self._answered}
+        withholding.require_no_copies(guarded, self.result.written, ResultFiles(outputs), self._withheld_outputs)
+        private = set(self.private)
+        if leaks := {name: leak for name, leak in findings.leaks.items() if name not in private}:
+            raise withholding.describe_leaks(recipe, leaks)
+
+    def _report_doubts(self, findings: Findings, consent: Consent, progress: Progress) -> None:
+        private = set(self.private)
+        if derived := self.derived:
+            said = f"from private data, and public: {printable(', '.join(_abbreviate(derived)))}"
+            progress("derived", f"{said}; a search cannot show that they reveal nothing")
+        if incomplete := [name for name in findings.incomplete if name not in private]:
+            said = f"{some(_abbreviate(incomplete), 8)} could not be searched completely for withheld rows"
+            progress("note", ImportantNote(f"{said}; look at such binary or large files yourself"))
+        if kept := [name for name in consent.disclosed if os.path.relpath(name) in private]:
+            said = f"{some(kept)} stays private in spite of --disclose, because --withhold or quorate.toml covers it"
+            progress("note", ImportantNote(said))
         if self._unused:
             progress("note", f"no step has read or written {some(self._unused)}, so the bundle does not mention it")
 
     def list_changes(self, earlier: Path) -> tuple[str, ...] | None:
-        """Return the results that differ from those of an earlier bundle, or None if that cannot be read."""
+        """Return what has become public or differs since an earlier bundle, or None if that cannot be read."""
         with contextlib.suppress(errors.QuorateError, OSError):
             if not earlier.is_file():
                 return None
             with open_bundle(earlier) as bundle:
                 before = bundle.outcome
-            after = describe_outcome(self._result, self.output_salts)
+                shown = {file.path for file in bundle.recipe.inputs if not file.is_withheld}
+            shown.difference_update(before.report.placeholders if before.report else ())
+            after = describe_outcome(self.result, self.output_salts)
+            public = {*self._public_outputs, *([WITHHELD_STDOUT] if self.result.written else [])}
+            opened = [path for path in self._public_inputs if path not in shown]
+            opened += [file.path for file in before.withheld if file.path in public]
+            self._newly_public = list(map(withholding.name_output, opened))
             old, new = ({file.path: file.sha256 for file in outcome.files} for outcome in (before, after))
             # Another bundle has other salts, so its withheld files cannot be compared.
             unknown = set() if earlier == self._path else {file.path for file in (*before.withheld, *after.withheld)}
             paths = sorted(path for path in (old.keys() | new.keys()) - unknown if old.get(path) != new.get(path))
-            return (*map(name_of, paths), *([STDOUT] if before.stdout != content_of(self._result.written) else []))
+            printed = [STDOUT] if before.stdout != after.stdout else []
+            return tuple(dict.fromkeys((*self._newly_public, *map(withholding.name_output, paths), *printed)))
         return None
 
     def announce(self, report: RunReport, changed: Sequence[str] | None, progress: Progress) -> None:
@@ -171,14 +309,17 @@ class BundleContents:
         names += [f"the names of {', '.join(_abbreviate(self._bare_names))}"] if self._bare_names else []
         names += ["the fetched downloads"] if downloads else []
         names += [
-            what for what, content in (("the printed output", self._result.written), ("the log", self.log)) if content
+            what for what, content in (("the printed output", self.result.written), ("the log", self.log)) if content
         ]
         progress("public", printable(", ".join(names)))
         if self.private:
             progress("private", printable(", ".join(_abbreviate(self.private))))
         if changed is not None:
+            others = [name for name in changed if name not in self._newly_public]
+            parts = [f"{printable(name)} (now public)" for name in _abbreviate(self._newly_public)]
+            parts += [some(others, 8)] if others else []
             progress(
-                "changed", f"{some(changed, 8)}, since the last bundle" if changed else "nothing since the last bundle"
+                "changed", f"{', '.join(parts)}, since the last bundle" if parts else "nothing since the last bundle"
             )
         unread = sorted(
             (self._run.view.named & self._run.view.tree.files.keys())
@@ -206,8 +347,11 @@ class BundleContents:
             if paths:
                 progress("note", ImportantNote(f"readers are told that {some([*map(name_of, paths)])} {what}"))
 
-    def _find_withheld(self, name: str, record: ProjectRecord, out: Path | None) -> None:
-        """Match a name by its path in the job, and by the real file, which a step may know under another name."""
+    def _find_withheld(self, name: str, record: ProjectRecord, out: Path | None) -> bool:
+        """Withhold what the name matches, and return whether there is such a file.
+
+        It is matched by its path in the job, and by the real file, which a step may know under another name.
+        """
         run = self._run
         assert run.draft.origin is not None
         tops = tuple({f"{run.draft.origin.job.path_of(name)}/".lstrip("/"), f"{placed(name)[0]}/".lstrip("/")})
@@ -232,17 +376,15 @@ class BundleContents:
             or is_below(Path(out or ".", name_of(path)))
             or (saved and measure_content(content) and hash_content(content) in saved)
         ]
-        if large := next((path for path in inputs if path in self._recipe.large), ""):
-            raise withholding.describe_large_file(large, locate_large_folder(self._path))
         if not (inputs or outputs or os.path.lexists(name)):
-            fix = "pass --withhold a file or directory under the name that the script uses for it"
-            raise errors.InvalidField(f"the run has no input or output {name} to withhold", field="withhold", fix=fix)
+            return False
         mentioned = [path for path in self._bare_names if is_below(name_of(path))]
-        self._withheld_inputs.update(inputs)
+        self._withhold_inputs(inputs)
         self._withheld_outputs.update(outputs)
         self._withheld_names.update(path for path in mentioned if f"{path}/" not in tops)
         if not (inputs or outputs or mentioned or real.name == CITATION_FILE):
             self._unused.append(name)
+        return True
 
     def _read_unused_files(self, name: str, record: ProjectRecord) -> None:
         """Read the withheld files that no step has read, so that their copies and extracts can be found."""
@@ -273,17 +415,17 @@ class BundleContents:
         contents = list_contents(self._result.files)
         for path in self._public_outputs:
             yield PublicFile(name_of(path), None, one if isinstance(one := contents[path], bytes) else b"", False)
-        yield PublicFile(STDOUT, None, self._result.written, False)
+        yield PublicFile(STDOUT, None, self.result.written, False)
         yield PublicFile(LOG, None, self.log or b"", False)
 
 
 def _abbreviate(paths: Sequence[str]) -> list[str]:
     """Return the names of the files. Of many, those that share a directory and a suffix are counted."""
-    names = list(map(name_of, paths))
-    if len(names) <= NAMES_MAX:
-        return names
-    kinds = {name: posixpath.join(posixpath.dirname(name), f"*{posixpath.splitext(name)[1]}") for name in names}
-    kinds = {name: re.sub(f"^{ELEMENTS_FOLDER}/[^/]+/", f"{ELEMENTS_FOLDER}/*/", kind) for name, kind in kinds.items()}
-    counts = Counter(kinds.values())
-    shown = (name if counts[kind] < 4 else f"{kind} ({plural(counts[kind], 'file')})" for name, kind in kinds.items())
-    return list(dict.fromkeys(shown))
+    return list(group_names([*map(name_of, paths)]).values())
+
+
+def _locate(content: FileContent) -> bytes | Path:
+    if isinstance(content, bytes):
+        return content
+    assert isinstance(content.source, FolderSource), "a project runs on this machine"
+    return content.source.locate(content.file)

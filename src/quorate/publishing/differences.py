@@ -18,6 +18,7 @@ from typing import BinaryIO, NamedTuple, cast
 
 import msgspec
 
+from quorate.bundle.format import WITHHELD_STDOUT
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import (
     COPY_BYTES,
@@ -95,7 +96,14 @@ def find_differences(
     if (first.status, first.exit_code) != (again.status, again.exit_code):
         ends = [f"{run.status} with exit code {run.exit_code}" for run in (first, again)]
         yield Difference(f"the run ended as {ends[0]}, and now as {ends[1]}")
-    if first.written != again.written:
+    if WITHHELD_STDOUT in withheld and WITHHELD_STDOUT not in again.files:
+        withheld = dict(withheld)
+        expected = withheld.pop(WITHHELD_STDOUT)
+        # A rerun must not confirm a text that the bundle shows in place of the withheld one.
+        if first.written or hash_salted(expected.salt, again.written) != expected.sha256:
+            said = f"the withheld {STANDARD_OUTPUT} differs, or the opening file belongs to another bundle"
+            yield Difference(said, WITHHELD_STDOUT)
+    elif first.written != again.written:
         yield _compare(STANDARD_OUTPUT, "", first.written, again.written)
     old_files = list_contents(first.files)
     new_files = list_contents(again.files)

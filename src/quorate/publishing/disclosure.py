@@ -21,7 +21,7 @@ from quorate.scripts.tracked_files import GIT_S, find_tracked, git_variables
 
 STDOUT = "stdout"
 LOG = "log"
-"""The names by which `--disclose` knows the standard output and the log. Neither can be withheld."""
+"""The names by which `--disclose` knows the standard output and the log. `--withhold` knows the first."""
 _NAMED_FILES_MAX = 20
 _IGNORED = "git ignores it"
 _UNTRACKED_PROFILE = "it often holds tokens, and git does not track it"
@@ -123,16 +123,14 @@ def _find_secret(file: PublicFile, places: Sequence[Path], project: Path) -> str
 
 def _suggest_options(files: Sequence[PublicFile]) -> str:
     named = files[:_NAMED_FILES_MAX]
-    data = [
-        file for file in named if not is_code(file.name, file.head) and (file.source or file.name not in (STDOUT, LOG))
-    ]
+    data = [file for file in named if not is_code(file.name, file.head) and (file.source or file.name != LOG)]
     fix = f"to publish, add {write_options('--disclose', [file.name for file in named])}"
     if len(files) > len(named):
         fix += " and so on, or --disclose with a directory"
     if data:
         fix += f"; to keep private, add {write_options('--withhold', [file.name for file in data])}"
     if len(data) < len(named):
-        fix += "; code and printed text cannot be withheld, so remove any secret from them"
+        fix += "; code and the log cannot be withheld, so remove any secret from them"
     return fix
 
 

@@ -48,11 +48,13 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.wall_clock import now_ms
 from quorate.execute.blocking import run_blocking
+from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.model.codec import encode
 from quorate.model.program import NATIVE
 from quorate.model.units import MIB, Millis
 from quorate.publishing import withholding
+from quorate.publishing.decisions import require_none_withheld
 from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.large_copies import (
     describe_large_inputs,
@@ -111,7 +113,9 @@ class MadeBundle:
         notes: What you should know about the run, such as a changed version or a file that was added.
         public: The names of the inputs and outputs that readers get.
         private: The names of those that are withheld.
-        changed: The results that differ from those of the last bundle, or None if there was none.
+        changed: The files that have become public and the results that differ since the last bundle, or None if there
+            was none.
+        derived: The public outputs that derive from withheld files. The printed output is called "stdout".
     """
 
     path: Path
@@ -124,6 +128,7 @@ class MadeBundle:
     public: tuple[str, ...] = ()
     private: tuple[str, ...] = ()
     changed: tuple[str, ...] | None = None
+    derived: tuple[str, ...] = ()
 
 
 class LocalRunner:
@@ -357,6 +362,7 @@ async def export_job(client: Client, job: str, path: Path, progress: Progress) -
     require_free_place(path, key, job)
     with draft_large_folder(path) as large_folder:
         voted = await read_voted_run(client, job, large_folder)
+        require_none_withheld(map(name_of, (*(file.path for file in voted.run.recipe.inputs), *voted.result.files)))
         warn_of_open_edition(voted.run.recipe, progress)
         signing = prepare_signing(key, "exported")
         # Large results are fetched through this event loop, so the writing must not block it.

@@ -1,6 +1,6 @@
 """Makes the bundle of a project run. It holds the files that the steps have read, and nothing else.
 
-maker = ProjectBundleMaker(path, withheld, disclosed, progress)   # refuses a bad place before anything runs
+maker = ProjectBundleMaker(path, consent, progress)               # refuses a bad place before anything runs
 with open_project(request, maker.extend(choices), runner) as project:
     made, run = maker.publish_run(project, project.run())         # confirms, asks for consent, signs and writes
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -41,6 +41,7 @@ from quorate.execute.native.step_chain import JobTree, list_outputs, with_tree
 from quorate.execute.sandbox.backend import TRACER
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.codec import encode
 from quorate.model.large_files import LocalFile
@@ -51,6 +52,7 @@ from quorate.publishing.array_checks import list_warnings
 from quorate.publishing.bundle_contents import BundleContents
 from quorate.publishing.citation import CITATION_FILE, read_citation
 from quorate.publishing.confirmation import Mismatch, StepChecker, Verdict
+from quorate.publishing.decisions import Consent
 from quorate.publishing.differences import find_differences
 from quorate.publishing.large_copies import describe_large_inputs, require_space_beside, stamp_local_files
 from quorate.publishing.making import (
@@ -70,7 +72,6 @@ from quorate.publishing.project_record import LastBundle, ProjectRecord
 from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
-from quorate.publishing.step_files import list_step_files
 from quorate.publishing.version_changes import list_version_changes
 from quorate.publishing.withholding import require_no_secret_settings
 from quorate.publishing.writing import FormatAdditions
@@ -98,19 +99,12 @@ class _Attempt(NamedTuple):
 
 
 class ProjectBundleMaker(BundleMaker):
-    """Makes one bundle at `path`. The `disclosed` files need no further consent, and `ask` may get that of others."""
+    """Makes one bundle at `path`, with only the files for which it has the author's `consent`."""
 
-    def __init__(
-        self,
-        path: Path,
-        withheld: Sequence[str],
-        progress: Progress,
-        disclosed: Sequence[str] = (),
-        ask: Callable[[str], bool] | None = None,
-    ) -> None:
-        super().__init__(path, [os.path.expanduser(name) for name in withheld], progress)
-        self._disclosed = [os.path.expanduser(name) for name in disclosed]
-        self._ask = ask
+    def __init__(self, path: Path, consent: Consent, progress: Progress) -> None:
+        super().__init__(path, [os.path.expanduser(name) for name in consent.withheld], progress)
+        disclosed = [os.path.expanduser(name) for name in consent.disclosed]
+        self._consent = consent._replace(withheld=self._withheld, disclosed=disclosed)
         self._checker = StepChecker(path.parent, progress)
 
     def extend(self, choices: ProjectChoices) -> ProjectChoices:
@@ -123,7 +117,7 @@ class ProjectBundleMaker(BundleMaker):
             warn_of_open_edition(run.recipe, self._progress)
             choices.on_drafted(draft)
 
-        excluded = (*choices.excluded, self._path, locate_large_folder(self._path))
+        excluded = (*choices.excluded, Path(SAVED_COMMAND_FILE), self._path, locate_large_folder(self._path))
         return choices._replace(excluded=excluded, on_drafted=on_drafted, beside_step=self._confirm_early)
 
     async def _confirm_early(self, run: ProjectRun, record: ProjectRecord, engine: NativeScripts, folder: str) -> None:
@@ -170,14 +164,14 @@ class ProjectBundleMaker(BundleMaker):
         (result,) = run.ran.elements
         require_result(result)
         contents = BundleContents(run, recipe, candidate.placeholders, self._path)
-        recipe = contents.withhold(self._withheld, project.record, project.runner.out)
+        contents.withhold(self._consent, project.record, project.runner.out)
+        recipe = contents.review(self._consent, self._progress)
         self._salts = contents.salts
-        contents.check(recipe, self._disclosed, self._ask, self._progress)
         earlier = {*verdict.earlier_results, *_find_earlier_results(project, run), *_list_old_outputs(candidate.tree)}
         warnings = [*RunRecord(None, [result]).compiler_warnings(), *list_warnings(run.steps)]
-        steps = list_step_files(run.steps, {file.path for file in recipe.recipe.inputs}, set(result.files))
+        steps = contents.list_steps()
         report = RunReport(
-            failed=tuple(_list_failures(run, is_private=bool(self._withheld)))[:FAILED_PROCESSES_MAX],
+            failed=tuple(_list_failures(run, is_private=contents.log is None))[:FAILED_PROCESSES_MAX],
             placeholders=tuple(sorted(candidate.placeholders)),
             earlier_results=tuple(sorted(earlier)),
             unprobed=tuple(sorted(verdict.unprobed)),
@@ -186,7 +180,7 @@ class ProjectBundleMaker(BundleMaker):
             instructions=run_blocking(recall_instructions()),
             # Steps that share a sandbox are observed as one, so the files of each are unknown.
             steps=steps if len(steps) == len(settings_of(run.task.workspace).steps) else (),
-            citation=read_citation(self._withheld, self._progress) or UNSET,
+            citation=read_citation(self._consent.private_names, self._progress) or UNSET,
         )
         state = project.record.state
         is_new = not self._path.exists()
@@ -198,7 +192,8 @@ class ProjectBundleMaker(BundleMaker):
             said = "the tracer made this bundle, and it answers a few rare system calls unlike most readers' sandbox"
             self._progress("note", f"{said}; if you can, rerun it once on a machine with user namespaces")
         replaced_id, signature_count = _read_replaced(self._path)
-        made = self._write(recipe, result, run.draft, FormatAdditions(report, contents.log, contents.output_salts))
+        additions = FormatAdditions(report, contents.log, contents.output_salts)
+        made = self._write(recipe, contents.result, run.draft, additions)
         if replaced_id not in ("", made.report.bundle) and (not changed or signature_count > 1):
             lost = ", and lacks your SSH and rerun signatures of the last one" if signature_count > 1 else ""
             self._progress("note", ImportantNote(f"this version has another id to cite{lost}"))
@@ -208,7 +203,8 @@ class ProjectBundleMaker(BundleMaker):
         )
         project.record.save()
         public = tuple(dict.fromkeys((*contents.public, *([CITATION_FILE] if report.citation else []))))
-        return dataclasses.replace(made, public=public, private=contents.private, changed=changed), run
+        made = dataclasses.replace(made, public=public, private=contents.private, derived=contents.derived)
+        return dataclasses.replace(made, changed=changed, stdout=result.written), run
 
     def _confirm_run(self, project: Project, first: ProjectRun) -> _Attempt:
         """Return the run with the fewest files on which all of its steps give their bytes again."""

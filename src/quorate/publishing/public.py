@@ -60,9 +60,10 @@ def make_bundle(
         then: Further steps, each a script with its arguments, as in a shell.
         files: Input files. "NAME=PATH" gives a file another name in the run.
         dirs: Input directories.
-        withhold: Inputs or outputs, files or directories, that the bundle must not contain.
+        withhold: Inputs or outputs, files or directories, that the bundle must not contain. "stdout" is the printed
+            output. They are saved in quorate.toml, and stay out of the later bundles of this directory.
         disclose: Files that may be public although git ignores them, they lie outside the current directory, they
-            look secret, or they repeat rows of a withheld table.
+            look secret, they were withheld, or they repeat withheld data.
         env: Environment variables for the script. The bundle shows their values.
         stdin: The standard input of the script.
         seed: The seed of the script's random numbers.
@@ -88,6 +89,7 @@ def make_bundle(
         print(made.signer, [file.path for file in made.report.data])
     """
     from quorate.environments.version_options import version_options
+    from quorate.publishing.decisions import Consent, read_decisions, save_options
     from quorate.publishing.making import require_script
     from quorate.publishing.project_bundles import ProjectBundleMaker
     from quorate.publishing.project_runs import ProjectChoices
@@ -123,9 +125,10 @@ def make_bundle(
         readers="",
         note=lambda line: notes("note", line),
     )
-    maker = ProjectBundleMaker(
-        Path(bundle), _list_names("withhold", withhold), notes, _list_names("disclose", disclose)
-    )
+    withheld = _list_names("withhold", withhold)
+    disclosed = _list_names("disclose", disclose)
+    save_options(withheld, disclosed, notes)
+    maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions()), notes)
     made = maker.make(request, ProjectChoices(has_new_clock=new_clock, is_forced=force), folder)
     return dataclasses.replace(made, notes=tuple(notes.lines))
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate import __version__
+from quorate.bundle.format import WITHHELD_STDOUT
 from quorate.bundle.report import list_fields
 from quorate.bundle.verify import BundleCheck
 from quorate.client.results.array_elements import Element
@@ -206,9 +207,11 @@ def _list_outputs(facts: RerunFacts) -> list[_Row]:
     """Return a row for each output of the bundle, and for each new one. The standard output has an empty path."""
     names = {"": STANDARD_OUTPUT}
     names |= {file.path: name_of(file.path) + " (withheld)" * file.is_withheld for file in facts.bundle.outputs}
+    if WITHHELD_STDOUT in names:
+        names[WITHHELD_STDOUT] = f"{names.pop('')} (withheld)"
     differing = {one.path: one for one in facts.differences if one.path or one.summary.startswith(STANDARD_OUTPUT)}
     tops = tuple(f"{folder}/" for folder in facts.sample) or ("",)
-    written = {"", *(facts.result.files if facts.result else ())}
+    written = {"", WITHHELD_STDOUT, *(facts.result.files if facts.result else ())}
     is_private = facts.withholds or bool(facts.changed)  # the reader's own files may be confidential too
     rows = []
     for path, name in names.items():

@@ -9,6 +9,12 @@ from quorate.publishing.step_results import StepRun
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 
 
+def group_steps(steps: Sequence[StepRun]) -> list[Sequence[StepRun]]:
+    """Return the runs of each step of the recipe. The elements of an array are its first step."""
+    count = max(1, sum(bool(step.folder) for step in steps))
+    return [steps[:count], *([step] for step in steps[count:])]
+
+
 def list_step_files(
     steps: Sequence[StepRun], inputs: Collection[str], outputs: Collection[str]
 ) -> tuple[StepFiles, ...]:
@@ -16,8 +22,7 @@ def list_step_files(
 
     Only the bundle's `inputs` and `outputs` are named, so a file that a later step has removed stays unknown.
     """
-    count = max(1, sum(bool(step.folder) for step in steps))  # the elements of an array are its first step
-    groups = [steps[:count], *([step] for step in steps[count:])]
+    groups = group_steps(steps)
     last_writers = {path: number for number, group in enumerate(groups, 1) for step in group for path in step.outputs}
     writers: dict[str, int] = {}
     entries = []

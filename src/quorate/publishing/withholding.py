@@ -8,17 +8,17 @@ import os
 import re
 import zipfile
 import zlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from quorate.bundle.code_files import is_code, is_never_withheld
 from quorate.bundle.format import (
     DOCUMENT_BYTES_MAX,
+    WITHHELD_STDOUT,
     InputFile,
     NativeRuntime,
     Opening,
@@ -27,24 +27,25 @@ from quorate.bundle.format import (
     sha256_of,
 )
 from quorate.bundle.large_folder import StampedFile
-from quorate.client.results.large_files import FileContent, LargeContent, hash_content, list_contents, measure_content
-from quorate.errors import BadBundle, BadTable, PolicyRefused, WrongKey
-from quorate.files.file_formatting import plural, printable, some
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import (
+    ResultFiles,
+    hash_content,
+    list_contents,
+    measure_content,
+)
+from quorate.errors import BadBundle, PolicyRefused, WrongKey
+from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.private import replace_file
 from quorate.files.saved_text import read_text
 from quorate.files.zip_archives import ZIP_MAGIC
 from quorate.model.workspace import PACKAGES
 from quorate.publishing.disclosure import STDOUT, write_options
+from quorate.publishing.leaks.search import read_beginning
+from quorate.publishing.leaks.texts import unpack
+from quorate.publishing.leaks.values import Leak
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.withheld_rows import (
-    SEARCHED_BYTES_MAX,
-    RowIndex,
-    index_tables,
-    is_packed_table,
-    read_lines,
-    unpack,
-)
 from quorate.scripts.excluded_files import KEY_FILE_BYTES, PRIVATE_KEY, has_password_in_address, has_secret_name
 
 OPENING_SUFFIX = ".opening"
@@ -106,10 +107,24 @@ def withhold(run: RecipeRun, salts: Mapping[str, str], *, has_named_seed: bool) 
     return run.with_native_settings(seed=sha256_of(runtime.settings.seed.encode(), *map(str.encode, salts.values())))
 
 
+def move_stdout(result: Element) -> Element:
+    """Return the result with its standard output as a file, which is how a bundle withholds that."""
+    files = ResultFiles({**list_contents(result.files), WITHHELD_STDOUT: result.written})
+    return replace(result, written=b"", files=files)
+
+
+def name_output(path: str) -> str:
+    """Return the name by which `--withhold` and `--disclose` know a file of the result."""
+    return STDOUT if path == WITHHELD_STDOUT else name_of(path)
+
+
 def describe_large_file(path: str, large_folder: Path) -> PolicyRefused:
     """Return the error for a large input that the user wants to withhold."""
     said = f"{printable(name_of(path))} is a large file, which cannot be withheld with a salt"
-    fix = f"omit --withhold for it, and keep {large_folder} private; the zip then shows its name, size and SHA-256"
+    fix = (
+        f"omit --withhold for it, also in quorate.toml, and keep {large_folder} private; the zip then shows its name, "
+        "size and SHA-256"
+    )
     return PolicyRefused(said, field="withhold", fix=fix)
 
 
@@ -139,7 +154,7 @@ def require_no_secret_inputs(run: RecipeRun) -> None:
     This is for runs whose files have not passed `quorate.publishing.disclosure.require_consent`.
     """
     require_no_secret_settings(run)
-    for path in _list_public_inputs(run):
+    for path in list_public_inputs(run):
         name = printable(name_of(path))
         content = next(run.large[path].read_blocks(), b"") if path in run.large else run.files[path]
         if has_secret_name(path) or _has_private_key(content):
@@ -159,7 +174,7 @@ def require_no_secret_settings(run: RecipeRun) -> None:
                 f"{printable(name_of(file.path))} is code, which readers must be able to see, so the bundle cannot "
                 "withhold it"
             )
-            raise PolicyRefused(said, field="withhold", fix="withhold only data")
+            raise PolicyRefused(said, field="withhold", fix="withhold only data, also in quorate.toml")
     steps = recipe.runtime.settings.steps if isinstance(recipe.runtime, NativeRuntime) else ()
     arguments = [*recipe.arguments, *(word for step in steps for word in step.arguments)]
     _require_no_password_in_address("an argument", " ".join(arguments).encode())
@@ -172,7 +187,7 @@ def require_no_secret_settings(run: RecipeRun) -> None:
             raise PolicyRefused(said, field="bundle", fix="omit the variable, or read the secret from a withheld file")
 
 
-def _list_public_inputs(run: RecipeRun) -> list[str]:
+def list_public_inputs(run: RecipeRun) -> list[str]:
     return [file.path for file in run.recipe.inputs if not file.is_withheld and not file.path.startswith(PACKAGES)]
 
 
@@ -216,94 +231,18 @@ def require_no_copies(
                 raise _describe_copy(name, digests[digest])
 
 
-def require_no_withheld_rows(
-    run: RecipeRun,
-    stdout: bytes,
-    outputs: Mapping[str, bytes],
-    withheld_outputs: Collection[str] = (),
-    disclosed: Collection[str] = (),
-) -> list[str]:
-    """Raise PolicyRefused if a public output, the standard output or a public input repeats rows of a withheld input.
-
-    `disclosed` has the names that may do so. Return the names of the withheld inputs, and of the public workbooks and
-    Parquet files, whose format could not be read, so that the author can be told.
-
-    This guards against accidents, and proves nothing. It reads text, HTML, JSON records, notebooks, gzip, bzip2 and xz,
-    and with the extra `shares` workbooks and Parquet. It misses figures, PDF and other binary formats, rows that are
-    printed downwards, a single column, recoded or coarsely rounded values, and rows that are too plain or too few to
-    be told from chance. It searches the first 64 MiB of a file. A table of more than 100,000 cells is sampled, so a few
-    of its middle rows are found only by an identifier. Counts of groups that mostly have one member count as rows.
-    """
-    if not run.recipe.withheld:
-        return []
-    allowed = {os.path.abspath(name) for name in disclosed}
-    sources: list[tuple[str, FileContent | StampedFile]] = [
-        *((name_of(path), one) for path, one in list_contents(outputs).items() if path not in withheld_outputs),
-        (STDOUT, stdout),
-        *((name_of(path), run.large.get(path) or run.files[path]) for path in _list_public_inputs(run)),
-    ]
-    sources = [(name, source) for name, source in sources if os.path.abspath(name) not in allowed]
-    unread: set[str] = set()
-    for file in run.recipe.withheld:
-        try:
-            indexes = index_tables(run.files[file.path], (_read_beginning(source) for _, source in sources))
-            repeated = next(filter(None, (_count_repeats(index, sources, unread) for index in indexes)), None)
-        except BadTable:
-            unread.add(name_of(file.path))
-            continue
-        if repeated:
-            raise _describe_rows(run, repeated, file.path)
-    return sorted(unread)
-
-
-def _count_repeats(
-    index: RowIndex, sources: Sequence[tuple[str, FileContent | StampedFile]], unread: set[str]
-) -> dict[str, int]:
-    """Return the number of rows that each source repeats, and add the tables that cannot be read to `unread`."""
-    repeated = {}
-    for name, source in sources:
-        content = _read_beginning(source)
-        try:
-            if count := index.count_repeated(read_lines(content)):
-                repeated[name] = count
-        except BadTable:
-            unread.update([name] if is_packed_table(content) else [])
-    return repeated
-
-
-class _Beginning(io.BytesIO):
-    """Takes the beginning of a file, and then stops its writer with EOFError."""
-
-    def write(self, block: Any) -> int:
-        if self.tell() >= SEARCHED_BYTES_MAX:
-            raise EOFError
-        return super().write(block)
-
-
-def _read_beginning(source: FileContent | StampedFile) -> bytes:
-    if isinstance(source, bytes):
-        return source
-    beginning = _Beginning()
-    with contextlib.suppress(EOFError):
-        if isinstance(source, LargeContent):
-            source.write_into(beginning)
-        else:
-            for block in source.read_blocks():
-                beginning.write(block)
-    return beginning.getvalue()
-
-
-def _describe_rows(run: RecipeRun, counts: Mapping[str, int], withheld_path: str) -> PolicyRefused:
+def describe_leaks(run: RecipeRun, leaks: Mapping[str, Leak]) -> PolicyRefused:
+    """Return the error for public files that repeat withheld data."""
     repeats = [
-        f"{'the standard output' if name == STDOUT else name} repeats at least {plural(count, 'row')}"
-        for name, count in counts.items()
+        f"{'the standard output' if name == STDOUT else name} repeats {leak.what}" for name, leak in leaks.items()
     ]
-    said = f"{some(repeats, _NAMED_FILES_MAX)} of the withheld file {printable(name_of(withheld_path))}"
-    names = list(counts)[:_NAMED_FILES_MAX]
+    sources = sorted({leak.source for leak in leaks.values()})
+    said = f"{some(repeats, _NAMED_FILES_MAX)} of the withheld file{'s' if sources[1:] else ''} {some(sources)}"
+    names = list(leaks)[:_NAMED_FILES_MAX]
     code = {name_of(path) for path, content in run.files.items() if is_code(path, content)}
-    data = [name for name in names if name != STDOUT and name not in code]
+    data = [name for name in names if name not in code]
     ways = [f"add {write_options('--withhold', data)}"] if data else []
-    ways += ["remove the rows from the code and from what it prints"] if len(data) < len(names) else []
+    ways += ["remove the rows from the code"] if len(data) < len(names) else []
     fix = f"{', and '.join(ways)}; if the rows may be public, add {write_options('--disclose', names)}"
     return PolicyRefused(said, field="withhold", fix=fix)
 
@@ -323,7 +262,7 @@ def require_no_copies_in_large_file(run: RecipeRun, path: str, file: StampedFile
                 raise _describe_copy(name_of(path), secrets[copy])
             window = window[-overlap_bytes:]
     copy = _find_plain_copy(window, secrets) or _find_zipped_copy(file.place, secrets)
-    if copy := copy or _find_copy(_read_beginning(file), secrets):
+    if copy := copy or _find_copy(read_beginning(file.place), secrets):
         raise _describe_copy(name_of(path), secrets[copy])
 
 

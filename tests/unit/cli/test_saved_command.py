@@ -17,13 +17,13 @@ from tests.support.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate.cli.jobs import bundle_making, project_run
-from quorate.cli.jobs.saved_command import SavedCommand
 from quorate.cli.jobs.script_arguments import divided
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import FOR_NETWORKS, JobOptions
 from quorate.cli.terminal import confirmation
 from quorate.cli.warm.front import _may_be_warm, _runs_here
 from quorate.errors import InvalidField
+from quorate.publishing.saved_command import SavedCommand
 
 FILE = Path("quorate.toml")
 CLOCK_MS = 1_900_000_000_123
@@ -82,6 +82,8 @@ def test_each_key_is_an_option_with_its_default_and_none_is_for_a_network() -> N
     defaults = {one.name: one.default for kind in (JobOptions, RunResultOptions) for one in dataclasses.fields(kind)}
     keys = {one.name: one.default for one in msgspec.structs.fields(SavedCommand)}
     assert {name for name in keys if name not in defaults or keys[name] != defaults[name]} == {
+        "private_outputs",
+        "public_outputs",
         "program",
         "arguments",
         "clock",
@@ -151,9 +153,12 @@ def test_typed_options_apply_to_one_run_unless_they_are_saved(quorate, runs) -> 
     assert saved() == tomllib.loads(before) | {"withhold": ["in.txt"]}
 
 
-def test_a_new_command_keeps_seed_and_clock_and_warns_of_what_is_no_longer_withheld(quorate) -> None:
+def test_a_new_command_keeps_seed_and_clock_and_withholds_a_file_until_it_is_disclosed(quorate) -> None:
     FILE.write_text('program = "a.py"\nwithhold = ["in.txt"]\nseed = 7\nclock = 2020-01-01T01:00:00+01:00')
-    assert "no longer withholds in.txt" in quorate("run --save b.py").err
+    quorate("run --save b.py")
+    assert 'withhold = ["in.txt"]' in Path("quorate.toml").read_text()
+    assert "no longer withholds in.txt" in quorate("run --save --disclose in.txt").err
+    quorate("run --save b.py")
     assert saved() == {"program": "b.py", "seed": 7, "clock": datetime(2020, 1, 1, tzinfo=UTC)}
 
 
@@ -211,7 +216,6 @@ def test_piped_input_is_neither_saved_nor_read(quorate, runs) -> None:
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        (b"", "missing key `program`"),
         (b"[service]\nport = 1", "unknown key `service`"),
         (b'program = "a.py"\nbudget = 5', "unknown key `budget`"),
         (b'program = "a.py"\nfile = "x"', "quorate.toml: file: expected `array`"),
@@ -231,6 +235,13 @@ def test_another_file_is_neither_used_nor_replaced(quorate, runs, content, said)
         assert said in error
         assert "quorate.toml" in error
     assert (runs, FILE.read_bytes()) == ([], content)
+
+
+def test_a_file_with_only_decisions_has_no_command_until_one_is_saved(quorate, runs) -> None:
+    FILE.write_text('private-outputs = ["fit.rds"]')
+    assert ("missing key `program`" in quorate("run").err, runs) == (True, [])
+    quorate("run --save a.py")
+    assert (saved()["program"], saved()["private-outputs"]) == ("a.py", ["fit.rds"])
 
 
 def test_a_pipe_of_that_name_is_not_opened(quorate) -> None:

@@ -23,6 +23,7 @@ from quorate.bundle.format import sha256_of
 from quorate.bundle.verify import verify_bundle
 from quorate.errors import BadBundle, PolicyRefused, QuorateError, WrongKey
 from quorate.publishing.adoption import LocalProject, adopt_bundle, adopt_signature
+from quorate.publishing.decisions import Consent
 from quorate.publishing.withholding import read_salts, write_opening
 
 SIGNED = files_of("signed")
@@ -42,7 +43,7 @@ def adopt(files=MADE, sent=(), named=(), disclosed=(), withheld=()):
     """Adopt a bundle. The files in `sent` have the content of its table."""
     write({"fetched.zip": packed(files)})
     digests = {Path(name).absolute(): sha256_of(SIGNED["in/visits.csv"]) for name in sent}
-    return adopt_bundle(Path("fetched.zip"), PATH, LocalProject(digests, named, disclosed, withheld), None)
+    return adopt_bundle(Path("fetched.zip"), PATH, LocalProject(digests, named), Consent(withheld, disclosed), print)
 
 
 def test_the_signature_of_the_user_replaces_that_of_the_host():

@@ -12,9 +12,10 @@ from tests.support.scripts import write
 
 from quorate.bundle.format import InputFile, decode_recipe, sha256_of
 from quorate.client.results.array_elements import Element
-from quorate.errors import InvalidField, PolicyRefused
+from quorate.errors import BadText, InvalidField, PolicyRefused
 from quorate.files.job_paths import job_folders
 from quorate.publishing.bundle_contents import BundleContents
+from quorate.publishing.decisions import Consent, read_decisions, require_none_withheld, save_options
 from quorate.publishing.making import require_result
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.recipe_runs import RecipeRun
@@ -31,20 +32,25 @@ def _project(tmp_path, monkeypatch):
     write({"raw/people.csv": TABLE})
 
 
-def check(withheld=(), *, inputs=(), outputs=(), stdout=b"", log=b"", tested=(), large=(), out=None):
+def check(withheld=(), *, inputs=(), outputs=(), stdout=b"", log=b"", tested=(), large=(), out=None, **given):
     """Check the bundle of a run that has read `inputs`, and has only tested for the files in `tested`."""
     files = {"study.py": b"code", "visits.csv": b"1", **dict(inputs), **dict.fromkeys(tested, b"")}
     listed = tuple(InputFile(path, sha256_of(content), len(content)) for path, content in sorted(files.items()))
+    result = SimpleNamespace(read=files.keys() - tested, done=SimpleNamespace(output=stdout))
+    step = SimpleNamespace(folder="", outputs=dict(outputs), result=result)
     run = SimpleNamespace(
         ran=SimpleNamespace(elements=[Element(0, "success", 0, stdout, dict(outputs))], logs=[log]),
         draft=SimpleNamespace(origin=SimpleNamespace(job=job_folders(is_nameless=False))),
         view=SimpleNamespace(sources={path: Path(path) for path in files}, hidden=(), named=()),
         inputs=files.keys() - tested,
-        steps=(),
+        steps=(step,),
     )
     recipe = RecipeRun(replace(RECIPE, inputs=listed), files, b"", large=dict.fromkeys(large))
     contents = BundleContents(run, recipe, tested, Path("study.zip"))
-    contents.check(contents.withhold(withheld, ProjectRecord(), out), (), None, print)
+    save_options(withheld, given.get("disclosed", ()), print)
+    consent = Consent(withheld, decisions=read_decisions(), **given)
+    contents.withhold(consent, ProjectRecord(), out)
+    contents.review(consent, print)
     return contents
 
 
@@ -83,6 +89,92 @@ def test_an_output_is_withheld_by_its_name_in_the_job_or_on_the_disk(name):
 def test_a_misspelled_name_is_not_taken_for_withheld():
     with pytest.raises(InvalidField, match="no input or output"):
         check(["visit.csv"])
+    assert not Path("quorate.toml").exists()
+
+
+STUDY = {"inputs": {"raw/people.csv": TABLE}, "outputs": {"mean.txt": b"3", "plot.png": b"\x89PNG\0"}, "stdout": b"3"}
+
+
+def test_the_standard_output_and_public_inputs_are_searched_unless_disclosed():
+    run = {"inputs": {"wave.csv": TABLE[:-30]}, "stdout": TABLE[:-30]}
+    with pytest.raises(PolicyRefused, match=r"standard output repeats .*--withhold wave.csv; .*--disclose stdout"):
+        check(["raw"], **run)
+    assert not check(["raw"], disclosed=["stdout", "./wave.csv"], **run).private
+
+
+def test_without_a_terminal_a_summary_is_published_and_named(capsys):
+    assert check(["raw"], **STUDY).derived == ("mean.txt", "plot.png", "stdout")
+    said = capsys.readouterr().out
+    assert "derived from private data, and public: mean.txt, plot.png, stdout" in said
+    assert "note plot.png could not be searched completely" in said
+    assert not read_decisions().has_answers
+
+
+def test_answers_are_saved_and_a_new_output_needs_one():
+    private = ("stdout", "plot.png", "raw/people.csv")
+    assert check(["raw"], select=lambda question, choices: [choices.index("mean.txt")], **STUDY).private == private
+    assert check(select=pytest.fail, **STUDY).private == private
+    later = STUDY | {"outputs": {"new.txt": b"4"}}
+    with pytest.raises(PolicyRefused, match=r"not decided about new.txt, .*--withhold new.txt; .*--disclose new.txt"):
+        check(**later)
+    check(disclosed=["new.txt"], **later)
+    assert check(**later).derived == ("new.txt",)
+    assert check(disclosed=["stdout"], **STUDY).result.written == b"3"
+
+
+def test_an_answer_never_publishes_a_leak():
+    run = STUDY | {"outputs": {"mean.txt": b"3", "rows.csv": TABLE[:-30]}}
+    contents = check(["raw"], select=lambda question, choices: range(len(choices)), **run)
+    assert contents.derived == ("mean.txt", "stdout")
+    with pytest.raises(PolicyRefused, match=r"mean\.txt repeats"):
+        check(**STUDY | {"outputs": {"mean.txt": TABLE[:-30]}})
+
+
+def test_many_outputs_of_a_kind_are_one_choice():
+    run = STUDY | {"outputs": {f"plots/{number}.png": b"%d" % number for number in range(40)}}
+    assert not check(["raw"], select=lambda question, choices: (), **run).derived
+    assert read_decisions().private_outputs == ("plots/*.png", "stdout")
+
+
+def test_a_journal_goes_with_its_database():
+    run = {
+        "inputs": {"p.db": b"\0a", "p.db-wal": b"\0b"},
+        "outputs": {"p.db-shm": b"c", "q.db": b"d", "q.db-wal": b"e"},
+    }
+    asked = []
+    contents = check(["p.db"], select=lambda question, choices: asked.extend(choices) or (), **run)
+    assert (asked, contents.public) == (["q.db"], ("study.py", "visits.csv"))
+
+
+def test_the_names_of_withheld_outputs_may_be_a_leak():
+    run = STUDY | {"outputs": {f"charts/Person {number}.png": b"chart" for number in range(50, 60)}}
+    with pytest.raises(PolicyRefused, match="the names of the outputs"):
+        check(["raw", "charts"], **run)
+    assert "charts/Person 50.png" in check(["raw", "charts"], disclosed=["charts"], **run).private
+
+
+def test_a_decision_outlasts_a_stopped_command_until_the_file_is_disclosed():
+    write({"quorate.toml": '# Our study\nprogram = "study.py"\nwithhold = [\n  "old.csv", # by contract\n]\n'})
+    with pytest.raises(PolicyRefused):
+        check([os.path.abspath("raw/people.csv")], **STUDY | {"stdout": TABLE})
+    assert check(**STUDY).private == ("raw/people.csv",)
+    with pytest.raises(PolicyRefused, match="this kind of bundle cannot withhold"):
+        require_none_withheld(["study.py", "raw/people.csv"])
+    assert not check(disclosed=["./raw/people.csv"], **STUDY).private
+    assert read_decisions().withheld == ("old.csv",)
+    assert "# by contract" in Path("quorate.toml").read_text()
+
+
+@pytest.mark.parametrize("name", ["raw", "raw/people.csv"])
+def test_allowing_the_names_in_a_withheld_directory_does_not_publish_it(name):
+    check(["raw"], **STUDY)
+    assert check(disclosed=[name], **STUDY).private == ("raw/people.csv",)
+
+
+def test_a_damaged_file_of_decisions_stops_the_bundle():
+    write({"quorate.toml": '<<<<<<< HEAD\nwithhold = ["raw"]\n'})
+    with pytest.raises(BadText):
+        check(**STUDY)
 
 
 @pytest.mark.parametrize(

@@ -18,9 +18,12 @@ from quorate.bundle.reader import open_bundle
 from quorate.client.results.large_files import FolderSource, LargeContent, ResultFiles
 from quorate.errors import PolicyRefused
 from quorate.model.large_files import LargeFile
-from quorate.publishing import withheld_rows, withholding
+from quorate.publishing import withholding
+from quorate.publishing.leaks import rows as row_search
+from quorate.publishing.leaks import texts
+from quorate.publishing.leaks.search import LeakSearch
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.withholding import require_no_copies, require_no_withheld_rows
+from quorate.publishing.withholding import require_no_copies
 
 HEADER = ["person", "name", "region", "age", "weight"]
 
@@ -78,11 +81,10 @@ def run_with(table=TABLE, public=None):
 
 
 def refusal(output, table=TABLE):
-    try:
-        assert require_no_withheld_rows(run_with(table), b"", {"clean.csv": output}) == []
-    except PolicyRefused as fault:
-        return str(fault)
-    return ""
+    search = LeakSearch({"people.csv": table})
+    assert not search.unread
+    leaks = search.search([("clean.csv", output)], ()).leaks
+    return str(withholding.describe_leaks(run_with(table), leaks)) if leaks else ""
 
 
 def as_large(folder, content):
@@ -124,9 +126,9 @@ def test_workbooks_and_parquet_are_read_on_both_sides(writer):
 
 
 def test_a_file_that_cannot_be_read_is_named():
-    assert require_no_withheld_rows(run_with(b"\0\1\2"), b"", {}) == ["people.csv"]
-    outputs = {"a.parquet": b"PAR1\0", "a.png": b"\x89PNG\0"}
-    assert require_no_withheld_rows(run_with(), b"", outputs) == ["a.parquet"]
+    assert LeakSearch({"people.csv": b"\0\1\2"}).unread == ["people.csv"]
+    outputs = [("a.parquet", b"PAR1\0"), ("a.png", b"\x89PNG\0"), ("a.txt", b"42"), ("empty", b"")]
+    assert LeakSearch({"people.csv": TABLE}).search(outputs, ()).incomplete == ["a.parquet", "a.png"]
 
 
 def test_one_telling_row_is_enough():
@@ -169,16 +171,8 @@ def test_plain_rows_identify_nobody():
     assert not refusal(table[:100], table)
 
 
-def test_the_standard_output_and_public_inputs_are_searched_unless_disclosed():
-    run = run_with(public={"wave.csv": FORMS["plain"]})
-    outputs = {"clean.csv": FORMS["plain"]}
-    with pytest.raises(PolicyRefused, match=r"standard output repeats .*--withhold wave.csv, .*--disclose stdout"):
-        require_no_withheld_rows(run, FORMS["printed"], outputs, ["clean.csv"])
-    require_no_withheld_rows(run, FORMS["printed"], outputs, ["clean.csv"], ["stdout", "./wave.csv"])
-
-
 def test_a_large_table_is_sampled_and_searched_by_identifier(monkeypatch):
-    monkeypatch.setattr(withheld_rows, "SAMPLED_CELLS", 1000)
+    monkeypatch.setattr(row_search, "SAMPLED_CELLS", 1000)
     people = draw_people(3000)
     table = text_of([HEADER, *people])
     assert "3 rows" in refusal(text_of(people[1501:1504]), table)
@@ -187,10 +181,9 @@ def test_a_large_table_is_sampled_and_searched_by_identifier(monkeypatch):
 
 
 def test_the_beginning_of_a_large_output_is_searched(tmp_path, monkeypatch):
-    monkeypatch.setattr(withholding, "SEARCHED_BYTES_MAX", 1000)
-    outputs = ResultFiles({"large": as_large(tmp_path, FORMS["plain"] + b"\n" * 3_000_000)})
-    with pytest.raises(PolicyRefused, match="large repeats"):
-        require_no_withheld_rows(run_with(), b"", outputs)
+    monkeypatch.setattr(texts, "SEARCHED_BYTES_MAX", 1000)
+    Path(tmp_path, "large").write_bytes(FORMS["plain"] + b"\n" * 3_000_000)
+    assert "10 rows" in refusal(tmp_path / "large")
 
 
 def test_a_withheld_output_may_copy_or_rewrite_a_withheld_input():

@@ -14,6 +14,7 @@ from quorate.bundle.large_folder import stamp_file
 from quorate.errors import PolicyRefused, WrongKey
 from quorate.publishing import withholding
 from quorate.publishing.disclosure import PublicFile, require_numba_consent
+from quorate.publishing.leaks import texts
 from quorate.publishing.recipe_runs import RecipeRun
 
 RECIPE = decode_recipe(files_of("signed")["recipe.json"])
@@ -122,7 +123,7 @@ def test_a_copy_is_found_in_each_public_part(form, tmp_path):
 
 @pytest.mark.parametrize("end", [b"", bytes(500)], ids=["at the end", "in the middle"])
 def test_a_copy_across_two_late_blocks_of_a_large_file_is_found(end, monkeypatch):
-    monkeypatch.setattr(withholding, "SEARCHED_BYTES_MAX", 1)
+    monkeypatch.setattr(texts, "SEARCHED_BYTES_MAX", 1)
     file = SimpleNamespace(read_blocks=lambda: [bytes(500) + DIARY[:-1], DIARY[-1:] + end], place="")
     with pytest.raises(PolicyRefused, match="contains the withheld file"):
         withholding.require_no_copies_in_large_file(make_run(), "large", file)

@@ -18,11 +18,13 @@ from quorate.cli.hosts.connection import Connection
 from quorate.cli.hosts.messages import MADE, OUT, PROJECT, FileEntry
 from quorate.cli.hosts.tickets import Ticket
 from quorate.cli.terminal import confirmation, render
+from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.files.file_formatting import printable, some
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.workspace import path_fault
+from quorate.publishing.decisions import Consent, read_decisions
 from quorate.publishing.project_record import ProjectRecord
 
 _USE_OUT = "save the results elsewhere with quorate result {} --out DIR"
@@ -149,8 +151,10 @@ def _publish(fetched: Path, ticket: Ticket, *, is_json: bool) -> dict[str, Any]:
         for name, entry in ticket.sent.items()
         if name.startswith(f"{PROJECT}/")
     }
-    project = LocalProject(sent, ticket.named, ticket.disclosed, ticket.withheld)
-    made = adopt_bundle(fetched, path, project, confirmation.asker())
+    consent = Consent(
+        ticket.withheld, ticket.disclosed, read_decisions(), confirmation.asker(), confirmation.selector()
+    )
+    made = adopt_bundle(fetched, path, LocalProject(sent, ticket.named), consent, print_progress(is_json=is_json))
     ticket.bundle = ""  # a later look at this run must not replace a newer bundle
     ticket.save()
     return announce_bundle(made, is_json=is_json)

@@ -26,6 +26,7 @@ from quorate.cli.terminal import confirmation, foreground, render
 from quorate.client.wall_clock import now_ms
 from quorate.execute.slurm.commands import parse_options
 from quorate.files.file_formatting import some
+from quorate.publishing.decisions import Decisions, read_decisions
 from quorate.publishing.project_record import ProjectRecord
 from quorate.scripts.excluded_files import is_of_tool
 from quorate.scripts.job_files import placed
@@ -63,7 +64,11 @@ def start_run(
         each=wanted.each and _relate(wanted.each, top),
     )
     files.require_sent(glob.glob(wanted.each or "", recursive=True), "each", "for an element")
-    files.require_sent(wanted.withhold if wanted.bundle else (), "withhold", "to search the bundle for its rows")
+    decisions = read_decisions() if wanted.bundle else Decisions()
+    lasting = [_relate(name, top) for name in decisions.withheld]
+    searched = [*wanted.withhold, *filter(os.path.lexists, lasting)] if wanted.bundle else []
+    files.require_sent(searched, "withhold", "to search the bundle for its rows")
+    hosted = {"lasting": lasting, "private_outputs": decisions.private_outputs}
     with tempfile.NamedTemporaryFile(buffering=0) as given:
         given.write(request.inputs[0])
         options = dataclasses.replace(
@@ -82,7 +87,7 @@ def start_run(
             is_rerun=False,
             folder=files.folder,
             words=(sources[steps[0]], *request.arguments),
-            options=(_list_fields(options), _list_fields(wanted)),
+            options=(_list_fields(options), _list_fields(wanted) | hosted),
             slurm=slurm,
             is_json=output.json,
         )

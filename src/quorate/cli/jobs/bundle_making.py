@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate import errors
-from quorate.cli.job_commands import SAVED_COMMAND_FILE
 from quorate.cli.jobs.job_draft import request_of, with_options
 from quorate.cli.jobs.job_ids import job_named, with_sender
 from quorate.cli.jobs.result_output import Destination, destination
@@ -28,10 +27,14 @@ from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.local.local_run import Watch
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.result_files import SavedFile
+from quorate.files.job_paths import name_of
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.model.program import NATIVE
 from quorate.publishing import making
+from quorate.publishing.decisions import Consent, Decisions, read_decisions, require_none_withheld
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
 from quorate.publishing.project_runs import ProjectChoices, open_project
+from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.request import RunRequest
 
 if TYPE_CHECKING:
@@ -101,13 +104,7 @@ def run_project(
     if result_options.bundle:
         from quorate.publishing.project_bundles import ProjectBundleMaker  # a plain run should not wait for this
 
-        maker = ProjectBundleMaker(
-            result_options.bundle,
-            result_options.withhold,
-            runner.progress,
-            result_options.disclose,
-            (lambda question: True) if hosted else confirmation.asker(),
-        )
+        maker = ProjectBundleMaker(result_options.bundle, _gather_consent(result_options), runner.progress)
         choices = maker.extend(choices)
     began = time.monotonic()
     with holding_notes(), open_project(request_of(options, words), choices, runner) as project:
@@ -135,6 +132,19 @@ def run_project(
         return hand_out(shown, where, output, runner.live, publish if maker else None, save)
 
 
+def _gather_consent(options: RunResultOptions) -> Consent:
+    """A host asks and saves nothing, because the user's machine does both before it signs."""
+    if isinstance(options, HostedResultOptions):
+        decisions = Decisions(options.lasting, options.private_outputs)
+        return Consent(options.withhold, options.disclose, decisions, ask=lambda question: True, is_hosted=True)
+    return Consent(options.withhold, options.disclose, read_decisions(), confirmation.asker(), confirmation.selector())
+
+
+class _WebAssemblyMaker(BundleMaker):
+    def review_recipe(self, run: RecipeRun) -> None:
+        require_none_withheld(name_of(file.path) for file in run.recipe.inputs)
+
+
 def _bundle_in_webassembly(
     words: Sequence[str],
     options: JobOptions,
@@ -152,7 +162,7 @@ def _bundle_in_webassembly(
         raise errors.ContradictoryOptions(
             "a saved command needs the runtime native", field="runtime", fix="omit --runtime"
         )
-    maker = BundleMaker(result_options.bundle, result_options.withhold, print_progress(is_json=output.json))
+    maker = _WebAssemblyMaker(result_options.bundle, result_options.withhold, print_progress(is_json=output.json))
 
     def publish(first: FirstRun) -> dict[str, Any]:
         return {"bundle": announce_bundle(maker.publish(first), is_json=output.json)}

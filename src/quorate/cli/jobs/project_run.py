@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import os
 import select
@@ -16,20 +15,24 @@ from msgspec.structs import replace
 
 from quorate.cli.jobs import bundle_making, saved_permissions
 from quorate.cli.jobs.run_here import refuse_network_options
-from quorate.cli.jobs.saved_command import SavedCommand, format_command, read_command, replace_clock, write_command
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.converters import typed_path
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import render, standard_input
+from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.wall_clock import now_ms
-from quorate.errors import ContradictoryOptions, UserError
+from quorate.errors import BadText, ContradictoryOptions
 from quorate.files.file_formatting import some
+from quorate.files.project_files import SAVED_COMMAND_FILE
+from quorate.publishing import decisions
 from quorate.publishing.project_record import read_clock_ms
+from quorate.publishing.saved_command import SavedCommand, edit_command, format_command, read_command, write_command
 from quorate.texts.strict_parsers import moment_of, ms_of
 
 _DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(SavedCommand)}
 _PATHS = ("input", "packages_from", "out")
+_OF_PROJECT = ("seed", "clock", "withhold", "private_outputs", "public_outputs")
 _RIVALS = {
     "hours": ("run_seconds",),
     "run_seconds": ("hours",),
@@ -47,8 +50,9 @@ def run_in_project(
 ) -> int:
     """Run the program that `words` name, or else the saved command. With --save, write the command to the file."""
     is_named = bool(words or options.container or options.wasm)
+    if not result_options.save:
+        _save_decisions(result_options, output)
     if is_named and not result_options.save:
-        result_options = dataclasses.replace(result_options, withhold=(*result_options.withhold, *_list_withheld()))
         bundle_making.require_local_script(options, words)
         refuse_network_options(options, key)
         return bundle_making.run_project(words, options, result_options, output, clock_ms=None)
@@ -57,11 +61,9 @@ def run_in_project(
     saved = read_command()
     given = _list_given(options) | _list_given(result_options)
     given = {name: str(value) if name in _PATHS else value for name, value in given.items() if name in _DEFAULTS}
-    if is_named or saved is None:
-        base = SavedCommand(program=words[0], arguments=tuple(words[1:]))
-        base = replace(base, seed=saved.seed, clock=saved.clock) if saved else base
-    else:
-        base = saved
+    base = _choose_base(saved or SavedCommand(), words)
+    if result_options.save:
+        base = decisions.apply_options(base, (), {*result_options.disclose} - {*result_options.withhold})
     if result_options.new_clock:
         base = replace(base, clock=moment_of(now_ms() // 1000 * 1000))
     command = _join(base, given, options.arg)
@@ -70,7 +72,7 @@ def run_in_project(
         command = replace(command, clock=command.clock or moment_of(read_clock_ms()))
         text = "" if command == saved else format_command(command)
     elif result_options.new_clock:
-        text = replace_clock(base)
+        text = edit_command(base)
 
     # Consent to publish has no use in a run without a bundle, so nobody is asked for it then.
     used = command if result_options.bundle else replace(command, disclose=result_options.disclose)
@@ -104,12 +106,24 @@ def run_in_project(
     )
 
 
-def _list_withheld() -> list[str]:
-    """Return the existing files that the saved command withholds. They stay private in every bundle of the project."""
-    with contextlib.suppress(UserError):  # a command that names its program does not need the file
-        if saved := read_command():
-            return [name for name in saved.withhold if os.path.lexists(os.path.expanduser(name))]
-    return []
+def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
+    """Save the typed decisions. What the user adds to the file needs no further permission."""
+    known = decisions.read_decisions().withheld if typed.withhold else ()
+    decisions.save_options(typed.withhold, typed.disclose, print_progress(is_json=output.json))
+    added = tuple(name for name in typed.withhold if name not in known)
+    permissions = saved_permissions.list_permissions(SavedCommand(withhold=added))
+    saved_permissions.remember_permissions(list(permissions))
+
+
+def _choose_base(saved: SavedCommand, words: Sequence[str]) -> SavedCommand:
+    """Return the saved command, or a new one for the program in `words` that keeps what belongs to the project."""
+    if words:
+        kept = {name: getattr(saved, name) for name in _OF_PROJECT}
+        return SavedCommand(program=words[0], arguments=tuple(words[1:]), **kept)
+    if not saved.program:
+        fix = "save your command with quorate run --save PROGRAM"
+        raise BadText("missing key `program`", field=SAVED_COMMAND_FILE, fix=fix)
+    return saved
 
 
 def _list_given(options: JobOptions | RunResultOptions) -> dict[str, Any]:

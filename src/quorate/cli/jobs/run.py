@@ -14,7 +14,6 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.cli import products
 from quorate.cli.hooks import Work
-from quorate.cli.job_commands import SAVED_COMMAND_FILE
 from quorate.cli.jobs.live_log import LiveLog
 from quorate.cli.jobs.progress import ProgressDisplay, ending, follow, transient_display
 from quorate.cli.jobs.quote import fitted_soon, print_quote_of, unused_channel
@@ -30,6 +29,7 @@ from quorate.cli.terminal.foreground import with_client
 from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.market.amount_formatting import in_credits
 from quorate.node.home import has_no_user, home_path
 

@@ -15,12 +15,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.cli.job_commands import SAVED_COMMAND_FILE
-from quorate.cli.jobs.saved_command import SavedCommand
 from quorate.cli.terminal import confirmation
 from quorate.errors import InvalidField, NotAllowed
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.tilde import expanded
 from quorate.files.user_cache import cache_folder
+from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.excluded_files import PRIVATE_KEY, has_password_in_address, is_of_tool, is_secret
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import MAKE, makefile_of, split_command

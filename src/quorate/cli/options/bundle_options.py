@@ -21,10 +21,11 @@ class RunResultOptions(ResultOptions):
     """Run the steps here, confirm their results, and write a signed zip of the code, the files that it read and its
     results, which anyone can verify and rerun."""
     withhold: Annotated[tuple[str, ...], Parameter(group=PUBLISHING)] = ()
-    """With --bundle or --save: a data file, output or directory that is left out of the bundle. Repeatable."""
+    """With --bundle or --save: a data file, output or directory that is left out of this and later bundles, or
+    `stdout` for the printed output. Repeatable."""
     disclose: Annotated[tuple[str, ...], Parameter(group=PUBLISHING)] = ()
-    """With --bundle or --save: publish this file although git ignores it, it lies outside the project, it looks secret
-    or it repeats rows of a withheld table. Put it before PROGRAM. Repeatable."""
+    """With --bundle or --save: publish this file although git ignores it, it lies outside the project, it looks secret,
+    it was withheld, or it repeats withheld data. Put it before PROGRAM. Repeatable."""
     save: Annotated[bool, Parameter(group=PUBLISHING)] = False
     """Run here, and save the command in quorate.toml for `quorate run` and `quorate publish`. Put it before PROGRAM.
     Without PROGRAM, add the options to the saved command."""
@@ -51,6 +52,9 @@ class HostedResultOptions(RunResultOptions):
     """The same options on the host of `--on`. The user's machine will ask for consent, and sign the bundle."""
 
     unsent: tuple[str, ...] = ()
+    lasting: tuple[str, ...] = ()
+    """What the project withholds from all its bundles, besides its `private_outputs`."""
+    private_outputs: tuple[str, ...] = ()
     saved: list[Path] = field(default_factory=list)
     """It gets the places of the results."""
 

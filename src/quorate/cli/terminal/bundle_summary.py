@@ -41,7 +41,7 @@ def announce_bundle(made: MadeBundle, *, is_json: bool) -> dict[str, Any]:
         render.note_field("cite", f"Code, data and results are in {path.name}; check this version with `{command}`.")
     facts: dict[str, Any] = {"path": str(path), "id": report.bundle, "signer": made.signer}
     if made.public:
-        facts |= {"public": made.public, "private": made.private, "changed": made.changed}
+        facts |= {"public": made.public, "private": made.private, "changed": made.changed, "derived": made.derived}
     beside = {"large_folder": made.large_folder, "opening": made.opening}
     return facts | {name: str(place) for name, place in beside.items() if place}
 

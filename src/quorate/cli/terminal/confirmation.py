@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+import re
 import shlex
 from collections.abc import Callable, Sequence
 
@@ -30,8 +31,40 @@ def choose(question: str, answers: Sequence[str]) -> int | None:
     numbered = {str(at): answer for at, answer in enumerate(answers, 1)}
     lines = [printable(question), *(f"  {at}  {printable(answer)}" for at, answer in numbered.items())]
     prompt = "Type a number, or press Enter to stop: "
-    answer = _read_answer(number, "\n".join((*lines, prompt)), prompt, ("", *numbered))
+    answer = _read_answer(number, "\n".join((*lines, prompt)), prompt, lambda text: text in ("", *numbered))
     return int(answer) - 1 if answer else None
+
+
+def selector() -> Callable[[str, Sequence[str]], set[int]] | None:
+    """Return a function that asks which of some files may be public, or None without a terminal or with --json."""
+    number = _find_terminal()
+    return None if number is None else functools.partial(_select, number)
+
+
+def _select(number: int, question: str, choices: Sequence[str]) -> set[int]:
+    lines = [printable(question), *(f"{at:3}  {printable(choice)}" for at, choice in enumerate(choices, 1))]
+    prompt = 'Which may be public? Type numbers such as 1,3-5, or "all". Enter keeps all private: '
+    if not choices:
+        prompt = "Press Enter to go on, or Ctrl-C to stop: "
+    parse = functools.partial(_parse_selection, len(choices))
+    return (
+        parse(_read_answer(number, "\n".join((*lines, prompt)), prompt, lambda text: parse(text) is not None)) or set()
+    )
+
+
+def _parse_selection(count: int, answer: str) -> set[int] | None:
+    """Return the indexes that the answer selects, or None if it is not valid."""
+    if answer in ("all", "y", "yes"):
+        return set(range(count))
+    if answer in ("none", "n", "no"):
+        return set()
+    chosen: set[int] = set()
+    for word in answer.replace(",", " ").split():
+        span = re.fullmatch(r"([0-9]{1,6})(?:-([0-9]{1,6}))?", word)
+        if not span or not 1 <= int(span[1]) <= int(span[2] or span[1]) <= count:
+            return None
+        chosen.update(range(int(span[1]) - 1, int(span[2] or span[1])))
+    return chosen
 
 
 def _find_terminal() -> int | None:
@@ -41,11 +74,11 @@ def _find_terminal() -> int | None:
 def _is_yes(number: int, default: bool, question: str) -> bool:
     hint = f" [{'Y/n' if default else 'y/N'}] "
     valid = ("", "y", "yes", "n", "no")
-    answer = _read_answer(number, printable(question) + hint, f"Please answer y or n.{hint}", valid)
+    answer = _read_answer(number, printable(question) + hint, f"Please answer y or n.{hint}", valid.__contains__)
     return answer.startswith("y") if answer else default
 
 
-def _read_answer(number: int, prompt: str, reminder: str, valid: Sequence[str]) -> str:
+def _read_answer(number: int, prompt: str, reminder: str, is_valid: Callable[[str], bool]) -> str:
     """Ask until the answer is valid. A warm process cannot open /dev/tty, so this uses the descriptor's terminal."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # after `su`, the terminal belongs to another user
@@ -56,7 +89,7 @@ def _read_answer(number: int, prompt: str, reminder: str, valid: Sequence[str]) 
             if not (line := os.read(number, 4096)):
                 os.write(number, b"\n")
                 raise KeyboardInterrupt
-            if (answer := line.decode(errors="replace").strip().lower()) in valid:
+            if is_valid(answer := line.decode(errors="replace").strip().lower()):
                 return answer
             prompt = reminder
 

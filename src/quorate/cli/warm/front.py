@@ -8,10 +8,11 @@ import os
 import stat
 import sys
 
-from quorate.cli.job_commands import JOB_COMMANDS, SAVED_COMMAND_FILE
+from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.node.home import WARM, has_listener, has_todays_format, home_path
 
 TYPE_CHECKING = False

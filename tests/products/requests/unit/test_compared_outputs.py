@@ -1,5 +1,9 @@
 """The output checks find small groups, recoverable counts and extremes, with other outputs and the real table."""
 
+import gzip
+import random
+import struct
+
 import pytest
 
 from quorate.products.requests.client import output_checks
@@ -235,3 +239,11 @@ def test_a_small_group_is_matched_wherever_its_labels_stand():
 )
 def test_a_count_that_repeats_or_has_the_label_of_a_measure_is_flagged(text):
     assert ("small-count", 2) in locate(check(text))
+
+
+def test_a_column_in_a_saved_model_is_flagged():
+    days = random.Random(1).sample(range(400), 50)
+    real = [RealTable(TableForm(name="t", path="t", layout=Layout("csv"), columns=COLUMNS[2:3]), [[*map(str, days)]])]
+    contents = {"fit.rds": gzip.compress(struct.pack(">50i", *days))}
+    checked = output_checks.check_outputs(contents, ReleaseRules(), (), None, real)["fit.rds"]
+    assert "repeats consecutive values from the column 'days' of the table t; not checked" in checked.summarize()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import io
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -22,6 +23,7 @@ from quorate.products.requests.client.personal_statistics import find_extremes, 
 from quorate.products.requests.client.real_tables import RealTable
 from quorate.products.requests.client.revealed_counts import find_revealed
 from quorate.products.requests.rules.description import ReleaseRules
+from quorate.publishing.leaks.values import ValueIndex
 from quorate.tables.dialect import Dialect, dialect_of, sample_of
 from quorate.tables.options import ReadingOptions
 
@@ -120,8 +122,10 @@ def check_outputs(
     checks = {}
     compared: dict[str, list[OutputTable]] = {}
     cells_left = COMPARED_CELLS_MAX
+    values = ValueIndex([table.cells for table in real or ()])
     for name in sorted(contents, key=lambda name: len(contents[name])):
         checks[name], tables = _check_alone(name, contents[name], rules, identifying_values, code)
+        checks[name] = _add_leak(checks[name], values, contents[name]) if real else checks[name]
         size = sum(len(line) for table in tables for line in table.lines)
         if rules.small_count_max and size > cells_left:
             checks[name] = _add_gap(checks[name], _TOO_LARGE)
@@ -153,6 +157,16 @@ def check_output(
 ) -> OutputCheck:
     """Check one output, without other outputs and without the real tables."""
     return check_outputs({name: content}, rules, identifying_values, code)[name]
+
+
+def _add_leak(check: OutputCheck, values: ValueIndex, content: bytes) -> OutputCheck:
+    """Search the output as a bundle's outputs are searched, unless its identifying values are flagged already."""
+    if any(flag.rule == "identifying" for flag in check.flags):
+        return check
+    if leak := values.search(io.BytesIO(content)).leak:
+        flag = Flag("identifying", f"the file repeats {leak.what} of the table {leak.source}")
+        return msgspec.structs.replace(check, flags=(*check.flags, flag))
+    return check
 
 
 def _add_findings(check: OutputCheck, findings: Iterable[Finding]) -> OutputCheck:

@@ -24,6 +24,7 @@ from quorate.products.requests.client.table_cells import (
     require_reader,
 )
 from quorate.products.requests.rules.description import TableForm
+from quorate.publishing.leaks.columns import PrivateTable
 
 REAL_CELLS_MAX = 2_000_000
 _CATEGORIES_MAX = 5000
@@ -50,6 +51,7 @@ class RealTable:
         self.frequencies: dict[str, Counter[float]] = {}
         self.end_dates: dict[str, int] = {}
         self.length = len(cells[0])
+        self.cells = PrivateTable(table.name, [column.name for column in table.columns], cells)
         self._numbers: list[list[float | None]] = []
         self._rows: dict[str, dict[str, list[int]]] = {}
         self._summaries: dict[Group, tuple[int, list[Summary]]] = {}

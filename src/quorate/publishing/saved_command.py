@@ -1,7 +1,7 @@
-"""Reads and writes `quorate.toml`, which keeps the command of the project in the current directory.
+"""Reads and writes `quorate.toml`, which keeps the command of the current directory, and what it withholds.
 
 The file is shared through git, so it may come from a stranger. It has no key for any option of a network, and
-`saved_permissions.py` guards the keys that reach beyond the project.
+`cli/jobs/saved_permissions.py` guards the keys that reach beyond the project.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ import os
 import re
 from datetime import datetime
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import msgspec
 
-from quorate.cli.job_commands import SAVED_COMMAND_FILE
 from quorate.errors import BadText, InvalidField, UnreadableFile
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.replacement import open_replacement
 from quorate.files.saved_text import read_text
 from quorate.texts.strict_parsers import TEXT_BYTES_MAX, ms_of, read_toml, time_text, typed
@@ -25,14 +25,16 @@ _HEADING = "# The command that `quorate run` and `quorate publish` repeat. The k
 _LINE_CHARACTERS_MAX = 100
 _CLOCK_YEARS = range(1971, 2262)
 """In any time zone, these fit a positive count of nanoseconds in 64 bits."""
-_CLOCK_VALUE = re.compile(r"(?m)^([ \t]*clock[ \t]*=[ \t]*)[^#\n]*[^#\s]")
 _REPAIR = "correct quorate.toml, or remove it and save the command again with quorate run --save PROGRAM"
 
 
 class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="kebab"):
-    """The content of the file. Every field but `program`, `arguments` and `clock` is an option, with its default."""
+    """The content of the file. Most fields are options, with their defaults.
 
-    program: Annotated[str, msgspec.Meta(min_length=1)]
+    A file that only keeps decisions about private data has no `program`.
+    """
+
+    program: Annotated[str, msgspec.Meta(min_length=1)] = ""
     arguments: tuple[str, ...] = ()
     then: tuple[str, ...] = ()
     file: tuple[str, ...] = ()
@@ -65,6 +67,8 @@ class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     exit_code: bool = False
     withhold: tuple[str, ...] = ()
     disclose: tuple[str, ...] = ()
+    private_outputs: tuple[str, ...] = ()
+    public_outputs: tuple[str, ...] = ()
     seeds: str = ""
     each: str = ""
     seed: int | None = None
@@ -91,10 +95,31 @@ def format_command(command: SavedCommand) -> str:
     return text
 
 
-def replace_clock(command: SavedCommand) -> str:
-    """Return the text of the file with the clock of `command`, which is its only change. Comments are kept."""
-    text = _CLOCK_VALUE.sub(lambda found: found[1] + _format_value(command.clock), _read_file())
-    return text if _parse(text) == command else format_command(command)
+def edit_command(command: SavedCommand) -> str:
+    """Return the text of the file with the values of `command`. The user's comments and layout are kept."""
+    import tomlkit  # a run that changes nothing should not wait for this
+
+    plain_text = format_command(command)
+    if (saved := read_command()) is None:
+        return plain_text
+    document = tomlkit.parse(_read_file())
+    for field in msgspec.structs.fields(command):
+        old = getattr(saved, field.name)
+        new = getattr(command, field.name)
+        if old and isinstance(new, tuple):
+            array: Any = document[field.encode_name]
+            for item in (item for item in old if item not in new):
+                array.remove(item)
+            array.extend(item for item in new if item not in old)
+        elif old != new:
+            document[field.encode_name] = tomlkit.value(_format_value(new))
+    text = document.as_string()
+    return text if _parse(text) == command else plain_text
+
+
+def mentions_private_files() -> bool:
+    """Return whether a file that `read_command` refuses may withhold something, as after a conflicting merge."""
+    return os.path.isfile(SAVED_COMMAND_FILE) and bool(re.search("withh|-outputs", _read_file()))
 
 
 def write_command(text: str) -> None:

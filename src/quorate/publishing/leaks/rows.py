@@ -7,29 +7,20 @@ bits, by how rare its cells are in the table, and a file counts only if chance c
 
 from __future__ import annotations
 
-import bz2
 import csv
-import gzip
-import html
-import io
-import json
-import lzma
 import math
 import re
-import zlib
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from itertools import chain, islice
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from quorate.errors import BadTable, QuorateError
-from quorate.model.text_encodings import plain_bytes
-from quorate.model.units import KIB, MIB
+from quorate.errors import BadTable
+from quorate.model.units import MIB
+from quorate.publishing.leaks.texts import read_texts, split_lines
 
-SEARCHED_BYTES_MAX = 64 * MIB
-"""Only so much is searched of a large or compressed file."""
 SAMPLED_CELLS = 100_000
 """Of a larger table, about so many cells are indexed evenly, and as many again in rows that a public file names."""
 EDGE_ROWS = 100
@@ -47,19 +38,13 @@ _ORDERED_CELLS_MIN = 6
 _FEW_LINES = 50
 _ANCHORS = 3
 _ANCHOR_ROWS_MAX = 500
-_LINE_LETTERS_MAX = 64 * KIB
-_PARSED_LETTERS_MAX = 16 * MIB
 _NAMING_WORDS_MAX = 500_000
-_SHEETS_MAX = 20
-_UNPACKERS: dict[bytes, Any] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
 _WORD = re.compile(r"-?\w++(?:[-.:/@+]\w++)*+")
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+]?[0-9]+)?")
 _GAPS = frozenset({"na", "nan", "n/a", "null", "none", "nat"})
 _DECIMAL_COMMA = re.compile(r"(?<=[0-9]),(?=[0-9])")
 _HAS_DECIMAL_COMMA = re.compile(r'[;\t|]|"-?[0-9]++,[0-9]++"')
 _STATISTIC = re.compile(r"""[\s"'|#,]*+((min|max)(imum)?\b|mean\b|median\b|[0-9]+%|(1st|3rd) qu)""")
-_RECORD = re.compile(r"""\{\s*+["'][^{}]*+\}|\[[^\[\]{}]*+\](?=\s*+(?:,\s*+\[|\]))""")
-_KEY = re.compile(r"""["'][^"'\n]{0,200}+["']\s?:""")
 
 Cell = tuple[str, ...]
 
@@ -199,29 +184,43 @@ def index_tables(content: bytes, public: Iterable[bytes]) -> Iterator[RowIndex]:
     A large table is sampled. The rows that the beginnings of the `public` files seem to name are added to that sample.
     """
     naming: set[str] = set()
-    for text in _read_texts(content):
-        lines = _split_lines(text)
-        first = [line for line in islice(lines, EDGE_ROWS) if line.strip()]
-        if not (separator := _find_separator(first)):
+    for text in read_texts(content):
+        if not (table := split_table(text.lower())):
             continue
-        rows = _split_rows(chain(first, lines), separator)
-        top = list(islice(rows, EDGE_ROWS))
-        header_rows = _count_header_rows(top)
-        header, top = top[:header_rows], top[header_rows:]
-        rows = (row for row in rows if row not in header)  # files that were joined repeat their header
+        top = list(islice(table.rows, EDGE_ROWS - len(table.header)))
         width = max(map(len, top), default=1)
         stride = 1 + text.count("\n") * width // SAMPLED_CELLS
         if stride > 1 and not naming:
             naming.update(islice(_list_first_words(public), _NAMING_WORDS_MAX))
-        yield RowIndex(_sample([row for row in top if row not in header], rows, stride, naming))
+        yield RowIndex(_sample(top, table.rows, stride, naming))
+
+
+class SplitTable(NamedTuple):
+    """`header` has the rows above the data, such as titles, names and units."""
+
+    header: list[list[str]]
+    rows: Iterator[list[str]]
+
+
+def split_table(text: str) -> SplitTable | None:
+    """Split a text into cells, or return None if it is no table."""
+    lines = split_lines(text)
+    first = [line for line in islice(lines, EDGE_ROWS) if line.strip()]
+    if not (separator := _find_separator(first)):
+        return None
+    rows = _split_rows(chain(first, lines), separator)
+    top = list(islice(rows, EDGE_ROWS))
+    header = top[: _count_header_rows(top)]
+    # Files that were joined repeat their header.
+    return SplitTable(header, (row for row in chain(top, rows) if row not in header)) if header else None
 
 
 def _list_first_words(contents: Iterable[bytes]) -> Iterator[str]:
     """Yield the words at the beginning of each file."""
     for content in contents:
         with suppress(BadTable):
-            for text in _read_texts(content):
-                yield from set(_WORD.findall(text[:MIB]))
+            for text in read_texts(content):
+                yield from set(_WORD.findall(text[:MIB].lower()))
 
 
 def _sample(top: list[list[str]], rows: Iterable[list[str]], stride: int, naming: set[str]) -> Iterator[list[str]]:
@@ -269,127 +268,6 @@ def _count_header_rows(rows: Sequence[Sequence[str]]) -> int:
     first = next((at for at, count in enumerate(filled) if count >= max(2, usual - 1)), 0)
     below = enumerate(rows[first + 1 : first + 4], first + 1)
     return next((at for at, row in below if any(_NUMBER.match(cell) for cell in row)), first + 1)
-
-
-def read_lines(content: bytes) -> Iterator[str]:
-    """Yield the lines of a public file, one for each row of its tables. Raises BadTable for an unreadable format."""
-    for text in _read_texts(content):
-        yield from _split_lines(text)
-
-
-def is_packed_table(content: bytes) -> bool:
-    """Return whether the content begins like a Parquet file or a workbook. Any zip does."""
-    return content.startswith((b"PAR1", b"PK\3\4", b"\xd0\xcf\x11\xe0")) and b"\0" in content
-
-
-def _read_texts(content: bytes) -> Iterator[str]:
-    """Yield the text of a file in lower case, or that of each sheet. Raises BadTable for other binary content."""
-    content = unpack(content)
-    for data in _convert_tables(content) if is_packed_table(content) else [plain_bytes(content[:SEARCHED_BYTES_MAX])]:
-        if b"\0" in data[:KIB]:
-            raise BadTable("the file is not a text, a workbook or a Parquet file")
-        try:
-            text = data.decode()
-        except UnicodeDecodeError as fault:
-            is_cut = fault.start > len(data) - 4
-            text = data.decode("utf-8" if is_cut else "cp1252", errors="replace")
-        yield _flatten(text).lower()
-
-
-def unpack(content: bytes) -> bytes:
-    """Return the beginning of what gzip, bzip2 or xz has compressed. Any other content is returned as it is."""
-    opener = next((opener for start, opener in _UNPACKERS.items() if content.startswith(start)), None)
-    if opener is None:
-        return content
-    unpacked = io.BytesIO()
-    # The beginning of a large file ends in the middle of the stream.
-    with suppress(EOFError, OSError, zlib.error, lzma.LZMAError), opener(io.BytesIO(content)) as stream:
-        while unpacked.tell() < SEARCHED_BYTES_MAX and unpacked.write(stream.read1(MIB)):
-            pass
-    return unpacked.getvalue() or content
-
-
-def _convert_tables(content: bytes) -> Iterator[bytes]:
-    """Yield a Parquet file, or each sheet of a workbook, as text with tabs. The readers are an optional extra."""
-    try:
-        if content.startswith(b"PAR1"):
-            yield _convert_parquet(content)
-        else:
-            from quorate.tables.spelling import STORED
-            from quorate.tables.workbook_source import convert_sheet
-
-            chosen, sheets, table = convert_sheet(content, "", "")
-            others = (convert_sheet(content, "", sheet)[2] for sheet in sheets[:_SHEETS_MAX] if sheet != chosen)
-            yield from (plain_bytes(one.replace(STORED.encode(), b"")) for one in chain([table], others))
-    except (ImportError, QuorateError) as fault:
-        raise BadTable("the table cannot be read") from fault
-
-
-def _convert_parquet(content: bytes) -> bytes:
-    from quorate.tables.parquet_source import ParquetSource
-
-    source = ParquetSource(content, "")
-    columns = []
-    for at in range(len(source.names)):
-        with suppress(BadTable):  # a column of lists does not hide the others
-            columns.append(source.cells(at))
-    text = io.StringIO()
-    writer = csv.writer(text, delimiter="\t", lineterminator="\n")
-    for row in chain([source.names], zip(*columns, strict=True)):
-        writer.writerow(row)
-        if text.tell() > SEARCHED_BYTES_MAX:
-            break
-    return text.getvalue().encode(errors="replace")
-
-
-def _flatten(text: str) -> str:
-    """Return the text with one line for each record of JSON and each row of an HTML table."""
-    if re.match(r"\s*\{", text) and (len(text) < _PARSED_LETTERS_MAX or '"nbformat"' in text):
-        with suppress(ValueError, RecursionError, AttributeError):
-            document = json.loads(text)
-            if "nbformat" in document:
-                return "\n".join(map(_flatten_markup, _list_notebook_texts(document)))
-            # pandas writes one object for each column, unless it is asked for records.
-            columns = [one if isinstance(one, list) else list(one.values()) for one in document.values()]
-            if columns and len(columns[0]) > len(columns) > 1:
-                text = json.dumps([list(document), *zip(*columns, strict=True)])
-    return _flatten_markup(text)
-
-
-def _list_notebook_texts(value: Any) -> Iterator[str]:
-    if isinstance(value, str):
-        yield value
-    elif isinstance(value, list) and all(isinstance(line, str) for line in value):
-        yield "".join(value)
-    elif isinstance(value, list):
-        for item in value:
-            yield from _list_notebook_texts(item)
-    elif isinstance(value, dict):
-        for key, item in value.items():
-            if key.endswith("json"):
-                yield json.dumps(item)
-            elif not key.startswith("image/"):
-                yield from _list_notebook_texts(item)
-
-
-def _flatten_markup(text: str) -> str:
-    if "</" in text:
-        text = re.sub(r"(?is)<tr\b(?:[^<]++|<(?!/?t(?:r|able)\b))*+", lambda row: f"\n{_join(row[0])}\n", text)
-        text = html.unescape(re.sub(r"</?[a-zA-Z][^<>\n]*+>", "\t", text))
-    if "\\u" in text:
-        text = re.sub(r"\\u([0-9a-f]{4})", lambda escape: chr(int(escape[1], 16)), text)
-    if "{" in text or "[" in text:
-        text = _RECORD.sub(lambda record: f"\n{_join(_KEY.sub('', record[0][1:-1]))}\n", text).replace("\\/", "/")
-    return text
-
-
-def _join(lines: str) -> str:
-    return " ".join(lines.split())
-
-
-def _split_lines(text: str) -> Iterator[str]:
-    """Yield the lines that can have two cells, without a copy of the whole text."""
-    return (line[0] for line in re.finditer(rf"[^\r\n]{{3,{_LINE_LETTERS_MAX}}}", text))
 
 
 def _split_line(line: str) -> list[str]:

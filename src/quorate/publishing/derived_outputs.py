@@ -1,0 +1,110 @@
+"""Finds the outputs that derive from withheld files, and gets the author's decision about each."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from quorate.bundle.format import StepFiles
+from quorate.errors import PolicyRefused
+from quorate.files.file_formatting import plural, some
+from quorate.model.step_array import ELEMENTS_FOLDER
+from quorate.publishing.decisions import Consent, Select
+from quorate.publishing.disclosure import STDOUT, list_undisclosed, write_options
+
+NAMES_MAX = 30
+"""With more files than this, the author sees one line for those of a kind."""
+JOURNAL_SUFFIXES = ("-wal", "-shm", "-journal", ".wal")
+"""SQLite and DuckDB keep recent rows in these files beside a database."""
+
+
+class Answers(NamedTuple):
+    """New answers. Each is the name of an output, or a kind of outputs."""
+
+    private: Sequence[str] = ()
+    public: Sequence[str] = ()
+
+
+def find_private_steps(steps: Sequence[StepFiles], withheld: Collection[str]) -> set[int]:
+    """Return the numbers of the steps that have read a withheld file, or a file of an earlier step that has."""
+    numbers: set[int] = set()
+    for number, step in enumerate(steps, 1):
+        if numbers.intersection(step.after) or any(path in withheld for path in (*step.inputs, *step.results)):
+            numbers.add(number)
+    return numbers
+
+
+def list_derived(steps: Sequence[StepFiles], withheld: Collection[str], outputs: Iterable[str]) -> list[str]:
+    """Return the outputs that such steps have written. Without a record of the steps, that may be any of them."""
+    written = {path for number in find_private_steps(steps, withheld) for path in steps[number - 1].wrote}
+    return [path for path in outputs if path in written or (withheld and not steps)]
+
+
+def name_kind(name: str) -> str:
+    """Return the pattern for the files with this directory and suffix, in all elements of an array."""
+    kind = posixpath.join(posixpath.dirname(name), f"*{posixpath.splitext(name)[1]}")
+    return re.sub(f"^{ELEMENTS_FOLDER}/[^/]+/", f"{ELEMENTS_FOLDER}/*/", kind)
+
+
+def group_names(names: Sequence[str]) -> dict[str, str]:
+    """Return each name, or of many names each frequent kind, with the line that stands for it."""
+    counts = Counter(map(name_kind, names))
+    lines = {}
+    for name in names:
+        kind = name_kind(name)
+        if len(names) <= NAMES_MAX or counts[kind] < 4 or name == STDOUT:
+            lines[name] = name
+        else:
+            lines[kind] = f"{kind} ({plural(counts[kind], 'file')})"
+    return lines
+
+
+def name_database(name: str) -> str:
+    """Return the database of a journal, and any other name as it is."""
+    return next((name.removesuffix(suffix) for suffix in JOURNAL_SUFFIXES if name.endswith(suffix)), name)
+
+
+def is_among(name: str, answers: Collection[str]) -> bool:
+    """Return whether one of the answers covers the file. A journal goes with its database."""
+    return any(one in answers or (one != STDOUT and name_kind(one) in answers) for one in {name, name_database(name)})
+
+
+def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -> Answers:
+    """Return the answers for those `derived` outputs that have none yet. `leaks` says what was found in some of them.
+
+    Without a terminal, a project that has no answers needs none, so that its commands keep working. Any other project
+    gets PolicyRefused.
+    """
+    decisions = consent.decisions
+    journals = {name + suffix for name in derived for suffix in JOURNAL_SUFFIXES}
+    unanswered = [name for name in derived if name not in journals and not is_among(name, decisions.public_outputs)]
+    undecided = list_undisclosed(unanswered, consent.disclosed)
+    typed = sorted({*unanswered} - {*undecided})
+    if undecided and consent.select:
+        answers = _ask(undecided, leaks, consent.select)
+        return answers._replace(public=[*typed, *answers.public])
+    if not decisions.has_answers:
+        return Answers()
+    if harmless := [name for name in undecided if name not in leaks]:  # a leak has its own error
+        shown = harmless[:NAMES_MAX]
+        said = f"you have not decided about {some(shown, NAMES_MAX)}, which the run derives from withheld data"
+        private, public = (write_options(option, shown) for option in ("--withhold", "--disclose"))
+        fix = f"answer at a terminal; or to keep private, add {private}; to publish, add {public}"
+        raise PolicyRefused(said, field="withhold", fix=fix)
+    return Answers(public=typed)
+
+
+def _ask(names: Sequence[str], leaks: Mapping[str, str], select: Select) -> Answers:
+    """Ask one question. An output with a known leak is no choice in it, so that a quick "all" cannot publish that."""
+    leaking = group_names([name for name in names if name in leaks])
+    choices = group_names([name for name in names if name not in leaks])
+    lines = ["These outputs derive from withheld data, and may reveal it:"]
+    for key, line in leaking.items():
+        lines.append(f"     {line} stays private, because it repeats {leaks.get(key, 'withheld rows')}")
+    labels = [f"{STDOUT} (the printed output)" if line == STDOUT else line for line in choices.values()]
+    chosen = select("\n".join(lines), labels)
+    public = [key for index, key in enumerate(choices) if index in chosen]
+    return Answers(private=[*leaking, *(key for key in choices if key not in public)], public=public)

@@ -1,0 +1,135 @@
+"""Says what each column of a private table would reveal in another file.
+
+A result by country, by date or by gene repeats those labels, and is harmless. So labels are not searched for.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+WINDOW_ROWS = 100
+"""A large table is sampled in windows of consecutive rows, which include its first and its last rows."""
+UNIQUE_SHARE = 0.8
+_GAPS = frozenset({"", "na", "nan", "n/a", "null", "none", "nat", ".", "?", "-", "--"})
+_MONTH = "(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*"
+_TIME = re.compile(
+    rf"(?i)(\d{{4}}([-/.]|[- ]?[qmw])\d\d?([-/.]\d\d?)?|\d\d?[-/.](\d\d?[-/.])?(\d\d|\d{{4}})|q\d.?\d{{4}}"
+    rf"|\d\d?:\d\d[\d:.]*|([a-z]+, )?[\d ./-]*{_MONTH}[ ./,-]*\d[\d ./,-]*)([ t].*)?"
+)
+_LABEL_NAME = re.compile(
+    r"\b(countr(y|ies)|nation|state|province|region|county|district|municipality|city|town|area|location|entity|geo"
+    r"|geoid|tract|iso|fips|nuts|site|station|species|gene|probe|snp|protein|product|item|sku|ticker|symbol"
+    r"|date|datetime|time|timestamp|year|quarter|month|week|day|hour|period)(name|code|id)?\b"
+)
+_PERSON_NAME = re.compile(
+    r"((patient|subject|participant|person|respondent|customer|client|employee|student|member|user|account|household"
+    r"|case|record|study|full|first|last|family|sur) ?)?(id|name|number|no|code)?|[psu]id|u?subjid"
+    r"|mrn|ssn|e ?mail|phone"
+)
+_PLACES = frozenset(
+    {
+        *("brazil", "canada", "china", "egypt", "france", "germany", "india", "italy", "japan", "kenya", "mexico"),
+        *("nigeria", "peru", "spain", "alabama", "california", "ohio", "texas", "london", "paris", "tokyo", "chicago"),
+    }
+)
+"""A column with several of these lists places, whatever its header says."""
+
+
+class PrivateTable(NamedTuple):
+    """A table of the file `source`. Each of its `columns` is a sequence of texts."""
+
+    source: str
+    names: Sequence[str]
+    columns: Sequence[Any]
+
+
+def sample_rows(count: int, rows_max: int) -> Sequence[int]:
+    """Return the indexes of about `rows_max` of `count` rows."""
+    windows = max(2, rows_max // WINDOW_ROWS)
+    if count <= windows * WINDOW_ROWS:
+        return range(count)
+    starts = ((count - WINDOW_ROWS) * number // (windows - 1) for number in range(windows))
+    return [row for start in starts for row in range(start, start + WINDOW_ROWS)]
+
+
+def parse_number(cell: str | bytes) -> float:
+    """Return the value of a cell, or NaN if it is no number that 32 bits can hold."""
+    try:
+        number = float(cell.replace(",", ".") if isinstance(cell, str) else cell)
+    except ValueError:
+        return math.nan
+    return number if abs(number) < 1e38 else math.nan
+
+
+class ColumnSample:
+    """The sampled cells of a column. `by_row` has NaN for each cell that is no number, and `numbers` omits those."""
+
+    def __init__(self, name: str, cells: Iterable[str]) -> None:
+        self.name = name
+        texts = [cell.strip() for cell in cells]
+        self.by_row = [parse_number(text) for text in texts]
+        self.numbers = [number for number in self.by_row if not math.isnan(number)]
+        self._filled = [text for text in texts if text.lower() not in _GAPS]
+        self._distinct = set(self._filled)
+        self._header = " ".join(re.findall("[A-Z]+(?![a-z])|[A-Z]?[a-z]+", name)).lower()
+
+    @property
+    def is_numeric(self) -> bool:
+        return len(self.numbers) > 0.9 * len(self._filled)
+
+    @property
+    def is_unique(self) -> bool:
+        return len(self._distinct) > UNIQUE_SHARE * len(self._filled)
+
+    @property
+    def names_people(self) -> bool:
+        return bool(self._header and _PERSON_NAME.fullmatch(self._header))
+
+    @property
+    def has_codes(self) -> bool:
+        """Whether the cells look like account numbers or mail addresses, which no ordinary text contains."""
+        return self._most_match(re.compile(r"(?=.*(\d.*\d|@))\S{1,200}"))
+
+    @cached_property
+    def is_label(self) -> bool:
+        """Whether the column names times, places or other groups by which results are reported."""
+        if self.is_numeric:  # a reaction time or an area is a measurement
+            return bool(_LABEL_NAME.search(self._header)) and all(map(float.is_integer, self.numbers))
+        places = _PLACES.intersection(map(str.lower, self._distinct))
+        return bool(_LABEL_NAME.search(self._header)) or len(places) >= 3 or self._most_match(_TIME)
+
+    @property
+    def is_identifier(self) -> bool:
+        """Whether each text names one row, or one person with several rows."""
+        is_repeated_id = self.names_people and len(self._distinct) >= 10 and (self._header != "name" or self.has_codes)
+        return not self.is_numeric and not self.is_label and (self.is_unique or is_repeated_id)
+
+    @cached_property
+    def is_measurement(self) -> bool:
+        """Whether the numbers are no labels, which mostly ascend or descend, or repeat one cycle."""
+        if not self.is_numeric or self.is_label:
+            return False
+        changes = [(one, other) for one, other in pairwise(self.numbers) if one != other]
+        rises = sum(one < other for one, other in changes)
+        is_cycle = 3 < len(set(changes)) <= len(self._distinct) < len(changes) / 1.5
+        return 0.15 * len(changes) < rises < 0.85 * len(changes) and not is_cycle
+
+    @cached_property
+    def bits(self) -> list[float]:
+        """How surprising each of the `numbers` is. One that continues the last step may be part of a counter."""
+        counts = Counter(self.numbers)
+        steps = [math.nan, math.nan, *(round(other - one, 9) for one, other in pairwise(self.numbers))]
+        return [
+            0.0 if step in (0, last_step) else math.log2(len(self.numbers) / counts[number])
+            for number, (last_step, step) in zip(self.numbers, pairwise(steps), strict=False)
+        ]
+
+    def _most_match(self, pattern: re.Pattern[str]) -> bool:
+        cells = self._filled[:WINDOW_ROWS]
+        return 2 * sum(bool(pattern.fullmatch(cell[:200])) for cell in cells) > len(cells)

@@ -1,0 +1,146 @@
+"""The values of a withheld table are found in any format, and results by group are not taken for them."""
+
+import base64
+import bz2
+import gzip
+import io
+import json
+import lzma
+import pickle
+import random
+import sqlite3
+import struct
+import zipfile
+import zlib
+from contextlib import closing
+from datetime import date, timedelta
+from functools import cache
+
+import lz4.frame
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from quorate.publishing.leaks import unpacking
+from quorate.publishing.leaks.columns import PrivateTable
+from quorate.publishing.leaks.search import LeakSearch
+from quorate.publishing.leaks.values import ValueIndex
+
+DICE = random.Random(1)
+IDS = [f"PT{number}" for number in DICE.sample(range(100_000, 999_999), 120)]
+AGES = [DICE.randint(18, 90) for _ in IDS]
+PULSES = [DICE.randint(50, 110) for _ in IDS]
+COSTS = [DICE.randint(1000, 99_999) / 100 for _ in IDS]
+DAYS = [date(2020, 1, 1) + timedelta(days) for days in DICE.sample(range(900), 120)]
+ORDER = DICE.sample(range(120), 96)
+
+
+def index_of(**columns):
+    return ValueIndex([PrivateTable("t.csv", list(columns), [list(map(str, cells)) for cells in columns.values()])])
+
+
+@cache
+def index_patients():
+    return index_of(id=IDS, admitted=DAYS, age=AGES, pulse=PULSES, cost=COSTS)
+
+
+def find(content, index=None, **options):
+    leak = (index or index_patients()).search(io.BytesIO(content), **options).leak
+    return leak.what if leak else ""
+
+
+def pack(form, numbers):
+    return b"".join(struct.pack(form, number) for number in numbers)
+
+
+def zip_of(content):
+    with zipfile.ZipFile(packed := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("member", content)
+    return packed.getvalue()
+
+
+LEAKS = {
+    "identifiers": (pickle.dumps(IDS[40:45]), "identifiers from the column 'id'"),
+    "wide characters": ("".join(IDS).encode("utf-32"), "identifiers"),
+    "one row downwards": (f"{IDS[7]}\n{DAYS[7]}\n{AGES[7]}\n{PULSES[7]}\n{COSTS[7]}\n".encode(), "identifiers"),
+    "big-endian": (pack(">i", AGES), "consecutive values from the column 'age'"),
+    "single precision": (pack("<f", COSTS[50:70]), "consecutive"),
+    "filtered": (pack("<q", (age for age, pulse in zip(AGES, PULSES, strict=True) if pulse > 75)), "consecutive"),
+    "printed column": (b" $ age: int " + " ".join(map(str, AGES[:10])).encode(), "consecutive"),
+    "figure": (json.dumps({"x": base64.b64encode(bytes(PULSES)).decode()}).replace("/", "\\u002f").encode(), "consec"),
+    "sorted": (pack("<d", sorted(COSTS)), "most values from the column 'cost'"),
+    "shuffled matrix": (b"".join(pack("<d", (PULSES[row], AGES[row])) for row in ORDER), "rows with the columns"),
+}
+HARMLESS = {
+    "counts by date": "".join(f"{day},1\n" for day in DAYS).encode(),
+    "frequency table": pack("<q", sorted(set(AGES))),
+    "quartiles": pack("<d", sorted(COSTS)[::29]),
+    "one identifier": f"top {IDS[0]} freq 1".encode(),
+    "grid": pack("<d", (number for age in range(100) for pulse in range(120) for number in (age, pulse))),
+    "simulation": bytes(DICE.choices(AGES, k=300_000)),
+    "noise": DICE.randbytes(300_000),
+}
+
+
+@pytest.mark.parametrize("name", LEAKS)
+def test_a_leak_is_found(name):
+    content, words = LEAKS[name]
+    assert words in find(content)
+
+
+@pytest.mark.parametrize("name", HARMLESS)
+def test_a_harmless_result_passes(name):
+    assert not find(HARMLESS[name])
+
+
+@pytest.mark.parametrize(
+    "compress",
+    [gzip.compress, zlib.compress, bz2.compress, lzma.compress, unpacking.zstd.compress, lz4.frame.compress, zip_of],
+)
+def test_a_stream_is_unpacked_anywhere_in_a_file(compress):
+    stream = compress(bytes(2 * unpacking.BLOCK_BYTES) + pack("<q", AGES))
+    assert find(bytes(unpacking.BLOCK_BYTES - 1) + stream + b"trailer")
+    assert find(zip_of(stream))
+
+
+def test_labels_of_groups_identify_nobody():
+    places = ["France", "Germany", "Brazil", *(f"Republic of {letter}" for letter in "ABCDEFGHIJKLMNOPQ")]
+    assert not find(", ".join(places).encode(), index_of(Land=places))
+    assert not find(", ".join(IDS).encode(), index_of(gene_id=IDS))
+    assert not find(", ".join(IDS).encode(), index_of(diagnosis=IDS * 5))
+    assert not find(pack("<q", AGES), index_of(code=list(dict.fromkeys(AGES)) * 3, dose=sorted(AGES * 2)))
+
+
+def test_the_repeated_identifiers_of_a_long_table_count_except_as_keys_of_an_input():
+    index = index_of(patient_id=IDS * 5)
+    assert find(", ".join(IDS).encode(), index)
+    assert not find(", ".join(IDS).encode(), index, may_have_keys=True)
+
+
+def test_unpacking_is_bounded(monkeypatch):
+    monkeypatch.setattr(unpacking, "UNPACKED_BYTES_MIN", 2_000_000)
+    nested = b"text"
+    for _ in range(unpacking.DEPTH_MAX + 1):
+        nested = bz2.compress(nested)
+    for content in (gzip.compress(bytes(9_000_000)), b"\x78\x9c" * 10_000, nested):
+        unpacker = unpacking.Unpacker(io.BytesIO(content))
+        assert sum(map(len, unpacker.read_blocks())) < 3_200_000
+        assert unpacker.is_cut
+
+
+@given(st.lists(st.sampled_from([*unpacking._DECOMPRESSORS, b'"', b"A" * 25, bytes(AGES[:4])]) | st.binary(max_size=9)))
+def test_no_damaged_stream_raises_an_error(parts):
+    assert not find(b"".join(parts))
+
+
+@given(st.lists(st.floats().map(repr) | st.integers().map(str) | st.text(max_size=8), max_size=30))
+def test_no_cell_raises_an_error(cells):
+    assert not find(b"", index_of(id=cells, value=cells))
+
+
+def test_a_withheld_database_is_read():
+    with closing(sqlite3.connect(":memory:")) as database:
+        database.execute('CREATE TABLE "the ""people" (id, age)')
+        database.executemany('INSERT INTO "the ""people" VALUES (?, ?)', zip(IDS, AGES, strict=True))
+        search = LeakSearch({"p.db": database.serialize()})
+    assert search.search([("fit.bin", pack(">i", AGES))], ()).leaks["fit.bin"].source == "p.db"
