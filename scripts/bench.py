@@ -30,7 +30,7 @@ CLEAN_UP_SECONDS_MAX = 30
 COLUMNS = ("figure", "Quorate", "peer", "peer's", "ratio", "goal")
 HEADLINES = ("first_rerun", "bundles", "native", "run_prompt", "whole_path", "durable_jobs", "shares")
 """The README shows the first row of each."""
-ANALYSIS_PREFIXES = ("bundles", "clusters", "compilers", "first_", "numba_", "project_", "sandboxes", "verify_")
+ANALYSIS_PREFIXES = ("bundles", "clusters", "compilers", "first_", "leak", "numba_", "project_", "sandboxes", "verify_")
 PRODUCT_PREFIXES = ("contract_", "models", "proof_", "service_", "shares", "static_sites", "table_")
 PAGES = {"ANALYSES.md": ANALYSIS_PREFIXES, "PRODUCTS.md": PRODUCT_PREFIXES, "SCALE.md": ("scale",), "RESULTS.md": ("",)}
 """A benchmark is written to the first page that has a prefix of its name."""

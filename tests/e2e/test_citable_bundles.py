@@ -63,7 +63,8 @@ def test_a_withheld_or_faulty_citation_names_nobody(author):
     author.publish("--withhold CITATION.cff a.py")
     assert not any(b"Family" in content for content in read_bundle().values())
     write({"CITATION.cff": "title: a: b"})
-    assert "not valid YAML in line 1" in author.publish("a.py").err
+    assert "names no authors" in author.publish("a.py").err
+    assert "not valid YAML in line 1" in author.publish("--disclose CITATION.cff a.py").err
     assert verify(author)["citation"] is None
 
 

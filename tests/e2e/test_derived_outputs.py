@@ -44,13 +44,14 @@ def test_one_question_covers_later_steps_and_a_reader_still_compares_all(author,
     keyboard, terminal = os.openpty()
     with monkeypatch.context() as patch, open(keyboard, "r+b", buffering=0) as user, open(terminal):
         patch.setattr(confirmation, "_find_terminal", lambda: terminal)
-        user.write(b"7\n1\n")
+        user.write(b"7\ny\n1\n\n")
         author.publish(f"--withhold people.csv {STEPS}")
         question = user.read(4096).decode()
-    assert "ages.gz stays private, because it repeats consecutive values" in question
+    assert "\n     ages.gz stays private, because it repeats consecutive values" in question
     assert "1  mean.txt\r\n  2  stdout (the printed output)\r\nWhich" in question
     assert (sorted(read_bundle("out/")), read_bundle()["stdout"]) == (["mean.txt", "title.txt"], b"")
     author.require_same_rerun(f"{WITH_DATA} --sign")
+    assert "standard output (withheld) and 3 files" in author.ask_reader("verify").out
     write({"edited.py": PROJECT["mean.py"].replace("oldest", "maximum")})
     edited = author.ask_reader("rerun", f"{WITH_DATA} --file mean.py=../work/edited.py")
     assert "the withheld standard output differs" in edited.out + edited.err

@@ -133,3 +133,12 @@ def test_a_node_without_walls_needs_the_consent_of_a_reader(author, monkeypatch)
     monkeypatch.setenv("NODE", f"env -C {ROOT} {sys.executable} -m tests.support.confined old-kernel /")
     assert "--allow weak-sandbox" in author.ask_reader("rerun", "--slurm ''").err
     author.require_same_rerun("--slurm '' --allow weak-sandbox")
+
+
+def test_the_host_follows_the_saved_decisions(author):
+    write({"a.py": "open('n', 'w').write(open('p').read()[0]); print(7)", "p": "rows"})
+    write({"quorate.toml": 'withhold = ["p"]\nprivate-outputs = ["stdout"]\npublic-outputs = []'})
+    author.refuse("--on lab a.py", "you have not decided about n")
+    author.publish("--on lab --disclose n a.py")
+    files = read_bundle()
+    assert ("in/p" in files, files["stdout"], files["out/n"]) == (False, b"", b"r")

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from quorate.bundle.code_files import is_serialized
-from quorate.bundle.format import OUTPUTS, STDOUT, BuiltPackage, Citation, FailedProcess, InputFile
+from quorate.bundle.format import OUTPUTS, STDOUT, WITHHELD_STDOUT, BuiltPackage, Citation, FailedProcess, InputFile
 from quorate.bundle.signatures import Signer
 from quorate.bundle.sources import ResultSource
 from quorate.bundle.verify import BundleCheck, CopiedOutput, LargeFileCheck, Package
@@ -220,11 +220,12 @@ def _describe_packages(packages: Sequence[Package]) -> Iterator[tuple[str, str]]
 
 def _describe_outputs(report: BundleCheck) -> str:
     """Return one line that gives the size of a bundle's standard output, and lists its files, withheld ones first."""
-    stdout = f"standard output ({file_size(report.stdout_bytes)})"
-    if not report.outputs:
+    files = [file for file in report.outputs if not (file.is_withheld and file.path == WITHHELD_STDOUT)]
+    stdout = f"standard output ({'withheld' if len(files) < len(report.outputs) else file_size(report.stdout_bytes)})"
+    if not files:
         return stdout
-    names = [f"{name_of(file.path)} (withheld)" for file in report.outputs if file.is_withheld]
-    names += [name_of(file.path) for file in report.outputs if not file.is_withheld]
+    names = [f"{name_of(file.path)} (withheld)" for file in files if file.is_withheld]
+    names += [name_of(file.path) for file in files if not file.is_withheld]
     return f"{stdout} and {plural(len(names), 'file')}: {_shorten(names)}"
 
 

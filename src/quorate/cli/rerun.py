@@ -11,6 +11,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
+from quorate.bundle.format import WITHHELD_STDOUT
 from quorate.bundle.listing import is_request_file
 from quorate.bundle.report import list_remarks
 from quorate.cli import products
@@ -220,7 +221,7 @@ def _print_comparison(result: RerunResult) -> None:
     if not differences:
         suffix = {"signature": "; your signature is added", "receipt": "; the providers' receipt is added"}
         files = f" and {render.plural(len(result.files), 'file')}" if result.files else ""
-        if withheld := sum(file.is_withheld for file in result.report.outputs):
+        if withheld := sum(file.is_withheld for file in result.report.outputs if file.path != WITHHELD_STDOUT):
             files += f" ({withheld:,} withheld)"
         files += f", with all {result.elements:,} elements" if result.elements else ""
         _say("same", f"output{files}{suffix.get(result.added, '')}")

@@ -20,7 +20,7 @@ from quorate.files.job_paths import name_of
 from quorate.publishing import decisions, withholding
 from quorate.publishing.citation import CITATION_FILE, read_citation
 from quorate.publishing.decisions import Consent
-from quorate.publishing.derived_outputs import decide, find_private_steps, is_among, list_derived
+from quorate.publishing.derived_outputs import decide, find_private_steps, is_among, list_derived, list_other_names
 from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent, write_options
 from quorate.publishing.large_copies import draft_large_folder
 from quorate.publishing.making import MadeBundle
@@ -55,7 +55,8 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
             raise PolicyRefused(said, field="bundle", fix=f"add --withhold {CITATION_FILE}")
         public = list(_list_public_files(bundle, project))
         _require_withheld(public, consent.private_names)
-        decisions.save_withheld(consent.withheld, progress)
+        outputs = [name_of(file.path) for file in bundle.outcome.withheld if file.path != layout.WITHHELD_STDOUT]
+        decisions.save_withheld(consent.withheld, list_other_names(consent, outputs), progress)
         derived = _decide_derived(bundle, consent, progress)
         require_consent(public, consent.disclosed, consent.ask)
         files = {name: bundle.read(name) for name in bundle.contents}
@@ -67,6 +68,7 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
         _add_salts(withholding.opening_beside(fetched), withholding.opening_beside(path))
         with draft.commit():
             write_bundle(path, keep_signatures(path, files))
+    decisions.save_disclosed(consent, progress)
     return MadeBundle(
         path=path,
         signer=did_of_key(key),

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from quorate import errors
 from quorate.bundle.code_files import is_code
-from quorate.bundle.format import WITHHELD_STDOUT, InputFile, NativeRuntime, RunReport, StepFiles
+from quorate.bundle.format import STDIN, WITHHELD_STDOUT, InputFile, NativeRuntime, RunReport, StepFiles
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
 from quorate.client.results.array_elements import Element
@@ -25,7 +25,7 @@ from quorate.client.results.large_files import (
     list_contents,
     measure_content,
 )
-from quorate.execute.native.array_elements import move_path
+from quorate.execute.native.array_elements import PRINTED_FILE, move_path
 from quorate.execute.native.step_chain import list_outputs
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
@@ -42,6 +42,7 @@ from quorate.publishing.derived_outputs import (
     group_names,
     is_among,
     list_derived,
+    list_other_names,
     name_database,
 )
 from quorate.publishing.disclosure import (
@@ -148,10 +149,13 @@ class BundleContents:
         for name in dict.fromkeys(consent.private_names):
             if name == STDOUT:
                 self._withhold_stdout()
+                printed = {f"{step.folder}/{PRINTED_FILE}" for step in self._run.steps if step.folder}
+                self._answered |= printed.intersection(self._result.files)
+                self._withheld_outputs |= self._answered
             if self._find_withheld(name, record, out) or name == STDOUT:
                 self._read_unused_files(name, record)
                 self.log = None  # a warning may quote the data
-            elif name in consent.withheld:
+            elif name in consent.withheld and name not in consent.decisions.private_outputs:
                 said = f"the run has no input or output {name} to withhold"
                 fix = "pass --withhold the name that the script uses, and correct the name if it is in quorate.toml"
                 raise errors.InvalidField(said, field="withhold", fix=fix)
@@ -170,7 +174,8 @@ class BundleContents:
         withholding.require_no_secret_settings(recipe)
         require_acceptable_recipe(recipe)
         if not consent.is_hosted:
-            decisions.save_withheld(consent.withheld, progress)
+            outputs = sorted(map(name_of, self._withheld_outputs - self._answered - {WITHHELD_STDOUT}))
+            decisions.save_withheld(consent.withheld, list_other_names(consent, outputs), progress)
         if names := list_undisclosed(map(name_of, sorted(self._withheld_names)), consent.disclosed):
             said = f"the run lists or tests the withheld {some(names)}, so the bundle would publish those names"
             fix = (
@@ -213,8 +218,7 @@ class BundleContents:
         if STDOUT in answers:
             self._withhold_stdout()
         self._answered |= self._withheld_outputs - earlier
-        exact = {one for one in answers if not one.startswith("*")}  # data and code lie in the top directory too
-        self._withhold_inputs([path for path in self._inputs if is_among(name_of(path), exact)])
+        self._withhold_inputs([path for path in self._inputs if is_among(name_of(path), answers) and not is_code(path)])
         if self.private:
             self.log = None
 
@@ -223,20 +227,28 @@ class BundleContents:
             raise withholding.describe_large_file(large, locate_large_folder(self._path))
         self._withheld_inputs.update(paths)
 
+    def _prepare_search(self, progress: Progress) -> LeakSearch | None:
+        # The steps may have read a copy or an extract of a withheld file, and not that file itself.
+        withheld = self._unread | {path: self._recipe.files[path] for path in sorted(self._withheld_inputs)}
+        if not withheld:
+            return None
+        progress("searching", WaitingNote("the public files for withheld data"))
+        search = LeakSearch({name_of(path): content for path, content in withheld.items()})
+        if not search.unread:
+            return search
+        said = f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
+        progress("note", ImportantNote(f"{said}; check them yourself"))
+        # A step may have converted it into a table that is withheld too.
+        contents = list_contents(self._result.files)
+        paths = sorted(self._withheld_outputs - self._answered)
+        converted = {path: content for path in paths if isinstance(content := contents.get(path), bytes)}
+        return LeakSearch({name_of(path): one for path, one in (converted | withheld).items()}) if converted else search
+
     def _search(self, disclosed: Sequence[str], progress: Progress) -> Findings:
         """Search all that is public and not disclosed. Raises PolicyRefused if the names of the outputs are a leak."""
         recipe = self._recipe
-        # The steps may have read a copy or an extract of a withheld file, and not that file itself.
-        withheld = self._unread | {path: recipe.files[path] for path in sorted(self._withheld_inputs)}
-        if not withheld:
+        if not (search := self._prepare_search(progress)):
             return Findings({}, [])
-        progress("searching", WaitingNote("the public files for withheld data"))
-        search = LeakSearch({name_of(path): content for path, content in withheld.items()})
-        if search.unread:
-            said = (
-                f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
-            )
-            progress("note", ImportantNote(f"{said}; check them yourself"))
         names = list_undisclosed(map(name_of, self._result.files), disclosed)
         if leak := search.search_names(names):
             said = f"the names of the outputs, which are always public, repeat {leak.what} of {printable(leak.source)}"
@@ -250,7 +262,7 @@ class BundleContents:
             if path not in self._withheld_inputs
         ]
         allowed = set(map(os.path.abspath, disclosed))
-        files = [*outputs, (STDOUT, self.result.written), *inputs]
+        files = [*outputs, (STDOUT, self.result.written), (STDIN, recipe.stdin), *inputs]
         return search.search([file for file in files if os.path.abspath(file[0]) not in allowed], set(self.derived))
 
     def _require_no_leaks(self, recipe: RecipeRun, findings: Findings) -> None:
@@ -259,7 +271,7 @@ class BundleContents:
         guarded = dataclasses.replace(recipe, recipe=listed, files={**self._unread, **recipe.files})
         outputs = {path: one for path, one in list_contents(self._result.files).items() if path not in self._answered}
         withholding.require_no_copies(guarded, self.result.written, ResultFiles(outputs), self._withheld_outputs)
-        private = set(self.private)
+        private = {*self.private} - {*self.public}  # an input may be public although its new version is not
         if leaks := {name: leak for name, leak in findings.leaks.items() if name not in private}:
             raise withholding.describe_leaks(recipe, leaks)
 
@@ -270,8 +282,8 @@ class BundleContents:
             progress("derived", f"{said}; a search cannot show that they reveal nothing")
         if incomplete := [name for name in findings.incomplete if name not in private]:
             said = f"{some(_abbreviate(incomplete), 8)} could not be searched completely for withheld rows"
-            progress("note", ImportantNote(f"{said}; look at such binary or large files yourself"))
-        if kept := [name for name in consent.disclosed if os.path.relpath(name) in private]:
+            progress("note", ImportantNote(f"{said}; look at such files yourself"))
+        if kept := [name for name in consent.disclosed if name and os.path.relpath(name) in private]:
             said = f"{some(kept)} stays private in spite of --disclose, because --withhold or quorate.toml covers it"
             progress("note", ImportantNote(said))
         if self._unused:

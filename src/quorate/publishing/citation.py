@@ -38,9 +38,10 @@ def read_citation(withheld: Sequence[str], progress: Progress) -> Citation | Non
     path = find_citation_file()
     if path is None or os.environ.get(AS_VARIABLE):
         return None
-    if any(path.resolve().is_relative_to(os.path.realpath(name)) for name in withheld):
-        return None
     name = os.path.relpath(path)
+    if any(path.resolve().is_relative_to(os.path.realpath(one)) for one in withheld):
+        progress("note", f"the bundle names no authors, because {name} is withheld; --disclose {name} adds them")
+        return None
     if ignored := find_ignored({path}, path.parent):
         progress("note", f"the bundle does not take its authors from {name}: {ignored[path]}")
         return None

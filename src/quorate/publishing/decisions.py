@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Collection, Iterable, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from quorate.bundle.code_files import is_never_withheld
-from quorate.errors import PolicyRefused, QuorateError, UserError
+from quorate.errors import QuorateError, UserError
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
@@ -27,6 +28,7 @@ from quorate.publishing.saved_command import (
     write_command,
 )
 
+_LISTED_FILES_MAX = 10_000
 Select: TypeAlias = Callable[[str, Sequence[str]], Collection[int]]
 """Shows a question and its choices, and returns the indexes of those that may be public."""
 
@@ -37,10 +39,7 @@ class Decisions(NamedTuple):
     withheld: tuple[str, ...] = ()
     private_outputs: tuple[str, ...] = ()
     public_outputs: tuple[str, ...] = ()
-
-    @property
-    def has_answers(self) -> bool:
-        return bool(self.private_outputs or self.public_outputs)
+    has_answers: bool = False
 
 
 class Consent(NamedTuple):
@@ -61,71 +60,77 @@ class Consent(NamedTuple):
         return (*self.withheld, *self.decisions.withheld)
 
 
-def read_decisions() -> Decisions:
-    """Return the decisions of the project in the current directory. Raises a UserError if they cannot be read."""
+def read_decisions(withhold: Sequence[str] = (), disclose: Sequence[str] = ()) -> Decisions:
+    """Return the decisions that hold for a command with these options. Raises a UserError if they cannot be read."""
     try:
         saved = read_command() or SavedCommand()
     except UserError:
         if mentions_private_files():
             raise
         return Decisions()  # a command that names its program needs nothing else from the file
-    return Decisions(tuple(map(os.path.expanduser, saved.withhold)), saved.private_outputs, saved.public_outputs)
+    saved = apply_disclosed(saved, withhold, disclose)
+    withheld = tuple(map(os.path.expanduser, saved.withhold))
+    return Decisions(withheld, saved.private_outputs, saved.public_outputs or (), saved.public_outputs is not None)
 
 
-def apply_options(saved: SavedCommand, withhold: Iterable[str], disclose: Iterable[str]) -> SavedCommand:
-    """Return the saved command with what the typed `--withhold` and `--disclose` decide.
+def apply_disclosed(saved: SavedCommand, withhold: Iterable[str], disclose: Iterable[str]) -> SavedCommand:
+    """Return the saved command without the decisions that `--disclose` ends.
 
-    `--disclose` ends the decision for one file. With a directory it only allows the names in it, and a saved one that
-    is typed again only gives its permission.
+    With a directory, that option only allows the names in it. A saved one that is typed again only permits itself.
     """
-    hidden = list(dict.fromkeys(map(_normalize, withhold)))
     shown = {name for name in map(_normalize, disclose) if not os.path.isdir(name)}
-    shown -= {*hidden, *map(_normalize, saved.disclose)}
-    kept = [name for name in saved.withhold if _normalize(name) not in shown]
-    added = [name for name in hidden if name not in map(_normalize, kept)]
+    shown.difference_update(map(_normalize, (*withhold, *saved.disclose)))
     return replace(
         saved,
-        withhold=(*kept, *added),
-        disclose=tuple(name for name in saved.disclose if os.path.isdir(name) or _normalize(name) not in added),
+        withhold=tuple(name for name in saved.withhold if _normalize(name) not in shown),
         private_outputs=tuple(name for name in saved.private_outputs if name not in shown),
-        public_outputs=(*saved.public_outputs, *(name for name in saved.private_outputs if name in shown)),
     )
 
 
-def save_options(withhold: Sequence[str], disclose: Sequence[str], progress: Progress) -> None:
-    """Save the typed options before the run, because they must also hold if this command stops.
+def save_disclosed(consent: Consent, progress: Progress) -> None:
+    """Call this once the bundle is written, because a command that fails must remove no protection."""
+    if consent.disclosed and not consent.is_hosted:
+        _update(lambda saved: apply_disclosed(saved, consent.withheld, consent.disclosed), progress)
 
-    A name that is not yet a file may be misspelled, so `save_withheld` gets it only once it has matched an output.
+
+def save_before_run(withhold: Sequence[str], progress: Progress) -> None:
+    """Save the names that are surely valid, because they must also hold if this command stops.
+
+    A name that is no file may be misspelled, and code may be refused. Those are saved only if the run accepts them.
     """
-    data = [name for name in withhold if os.path.lexists(_normalize(name)) and not is_never_withheld(name, ())]
-    shown = {*map(_normalize, disclose)} - {*map(_normalize, withhold)}
-    if data or shown:
-        _update(lambda saved: apply_options(saved, data, shown), progress)
+    places = [place for name in withhold if os.path.lexists(place := Path(_normalize(name)))]
+    save_withheld([str(place) for place in places if not _has_code(place)], (), progress)
 
 
-def save_withheld(names: Sequence[str], progress: Progress) -> None:
+def _has_code(place: Path) -> bool:
+    paths = islice(place.rglob("*"), _LISTED_FILES_MAX) if place.is_dir() else [place]
+    return any(is_never_withheld(str(path), ()) for path in paths)
+
+
+def save_withheld(names: Sequence[str], outputs: Sequence[str], progress: Progress) -> None:
+    """Save the names of `--withhold`, and the `outputs` that they would not match in another command."""
+
+    def add(saved: SavedCommand) -> SavedCommand:
+        known = set(map(_normalize, saved.withhold))
+        added = [name for name in dict.fromkeys(map(_normalize, names)) if name not in known]
+        return replace(
+            saved,
+            withhold=(*saved.withhold, *added),
+            disclose=tuple(name for name in saved.disclose if os.path.isdir(name) or _normalize(name) not in added),
+            private_outputs=tuple(dict.fromkeys((*saved.private_outputs, *map(_normalize, outputs)))),
+        )
+
     if names:
-        _update(lambda saved: apply_options(saved, names, ()), progress)
+        _update(add, progress)
 
 
 def save_answers(private: Sequence[str], public: Sequence[str], progress: Progress) -> None:
     def add(saved: SavedCommand) -> SavedCommand:
-        return replace(
-            saved, private_outputs=(*saved.private_outputs, *private), public_outputs=(*saved.public_outputs, *public)
-        )
+        public_outputs = (*(saved.public_outputs or ()), *public)
+        return replace(saved, private_outputs=(*saved.private_outputs, *private), public_outputs=public_outputs)
 
     if private or public:
         _update(add, progress)
-
-
-def require_none_withheld(names: Iterable[str]) -> None:
-    """Raise PolicyRefused if the project withholds one of these files of a bundle that cannot withhold any."""
-    decisions = read_decisions()
-    tops = [os.path.realpath(name) for name in (*decisions.withheld, *decisions.private_outputs)]
-    if found := [name for name in names if any(map(Path(os.path.realpath(name)).is_relative_to, tops))]:
-        said = f"{SAVED_COMMAND_FILE} withholds {some(found)}, and this kind of bundle cannot withhold files"
-        fix = f"use quorate run --bundle without --runtime; to publish the file, remove it from {SAVED_COMMAND_FILE}"
-        raise PolicyRefused(said, field="withhold", fix=fix)
 
 
 def _normalize(name: str) -> str:
@@ -152,4 +157,4 @@ def _update(change: Callable[[SavedCommand], SavedCommand], progress: Progress) 
     if added := [name for name in after.withhold if name not in before.withhold]:
         progress("saved", f"{SAVED_COMMAND_FILE} withholds {some(added)} from later bundles too")
     if not dropped and not added:
-        progress("saved", f"your answers in {SAVED_COMMAND_FILE}")
+        progress("saved", f"your decisions in {SAVED_COMMAND_FILE}")

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import os
 import posixpath
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 from quorate.bundle.format import StepFiles
 from quorate.errors import PolicyRefused
-from quorate.files.file_formatting import plural, some
+from quorate.files.file_formatting import plural, printable, some
 from quorate.model.step_array import ELEMENTS_FOLDER
-from quorate.publishing.decisions import Consent, Select
+from quorate.publishing.decisions import Consent, Select, read_decisions
 from quorate.publishing.disclosure import STDOUT, list_undisclosed, write_options
 
 NAMES_MAX = 30
@@ -72,6 +74,30 @@ def is_among(name: str, answers: Collection[str]) -> bool:
     return any(one in answers or (one != STDOUT and name_kind(one) in answers) for one in {name, name_database(name)})
 
 
+def list_other_names(consent: Consent, withheld_outputs: Sequence[str]) -> list[str]:
+    """Return what must be saved as private outputs, because the results were saved under other names.
+
+    Otherwise `--withhold` would miss them with another `--out`, and another command would take it for a mistake.
+    """
+    unsaved = [name for name in consent.withheld if name != STDOUT and not os.path.lexists(name)]
+    covered = {*consent.private_names, *consent.decisions.private_outputs}
+    renamed = [
+        name for name in list_undisclosed(withheld_outputs, consent.private_names) if not is_among(name, covered)
+    ]
+    return [*unsaved, *group_names(renamed)]
+
+
+def require_none_withheld(names: Iterable[str]) -> None:
+    """Raise PolicyRefused if the project withholds one of these files of a bundle that cannot withhold any."""
+    decisions = read_decisions()
+    tops = list(map(os.path.realpath, decisions.withheld))
+    for name in names:
+        if is_among(name, decisions.private_outputs) or any(map(Path(os.path.realpath(name)).is_relative_to, tops)):
+            said = f"quorate.toml withholds {printable(name)}, and this kind of bundle cannot withhold files"
+            fix = "use quorate run --bundle without --runtime; to publish the file, remove it from quorate.toml"
+            raise PolicyRefused(said, field="withhold", fix=fix)
+
+
 def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -> Answers:
     """Return the answers for those `derived` outputs that have none yet. `leaks` says what was found in some of them.
 
@@ -81,8 +107,10 @@ def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -
     decisions = consent.decisions
     journals = {name + suffix for name in derived for suffix in JOURNAL_SUFFIXES}
     unanswered = [name for name in derived if name not in journals and not is_among(name, decisions.public_outputs)]
-    undecided = list_undisclosed(unanswered, consent.disclosed)
-    typed = sorted({*unanswered} - {*undecided})
+    # A disclosed directory is no answer, because authors are told to disclose one for the names in it.
+    disclosed = {os.path.relpath(name) for name in consent.disclosed if name}
+    undecided = [name for name in unanswered if not is_among(name, disclosed)]
+    typed = sorted(disclosed.intersection((*unanswered, *map(name_kind, unanswered))))
     if undecided and consent.select:
         answers = _ask(undecided, leaks, consent.select)
         return answers._replace(public=[*typed, *answers.public])
@@ -91,7 +119,8 @@ def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -
     if harmless := [name for name in undecided if name not in leaks]:  # a leak has its own error
         shown = harmless[:NAMES_MAX]
         said = f"you have not decided about {some(shown, NAMES_MAX)}, which the run derives from withheld data"
-        private, public = (write_options(option, shown) for option in ("--withhold", "--disclose"))
+        private = write_options("--withhold", shown)
+        public = write_options("--disclose", list(group_names(harmless))[:NAMES_MAX])
         fix = f"answer at a terminal; or to keep private, add {private}; to publish, add {public}"
         raise PolicyRefused(said, field="withhold", fix=fix)
     return Answers(public=typed)
@@ -103,7 +132,7 @@ def _ask(names: Sequence[str], leaks: Mapping[str, str], select: Select) -> Answ
     choices = group_names([name for name in names if name not in leaks])
     lines = ["These outputs derive from withheld data, and may reveal it:"]
     for key, line in leaking.items():
-        lines.append(f"     {line} stays private, because it repeats {leaks.get(key, 'withheld rows')}")
+        lines.append(printable(f"     {line} stays private, because it repeats {leaks.get(key, 'withheld rows')}"))
     labels = [f"{STDOUT} (the printed output)" if line == STDOUT else line for line in choices.values()]
     chosen = select("\n".join(lines), labels)
     public = [key for index, key in enumerate(choices) if index in chosen]

@@ -54,7 +54,7 @@ from quorate.model.codec import encode
 from quorate.model.program import NATIVE
 from quorate.model.units import MIB, Millis
 from quorate.publishing import withholding
-from quorate.publishing.decisions import require_none_withheld
+from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.large_copies import (
     describe_large_inputs,

@@ -52,7 +52,7 @@ from quorate.publishing.array_checks import list_warnings
 from quorate.publishing.bundle_contents import BundleContents
 from quorate.publishing.citation import CITATION_FILE, read_citation
 from quorate.publishing.confirmation import Mismatch, StepChecker, Verdict
-from quorate.publishing.decisions import Consent
+from quorate.publishing.decisions import Consent, save_disclosed
 from quorate.publishing.differences import find_differences
 from quorate.publishing.large_copies import describe_large_inputs, require_space_beside, stamp_local_files
 from quorate.publishing.making import (
@@ -194,6 +194,7 @@ class ProjectBundleMaker(BundleMaker):
         replaced_id, signature_count = _read_replaced(self._path)
         additions = FormatAdditions(report, contents.log, contents.output_salts)
         made = self._write(recipe, contents.result, run.draft, additions)
+        save_disclosed(self._consent, self._progress)
         if replaced_id not in ("", made.report.bundle) and (not changed or signature_count > 1):
             lost = ", and lacks your SSH and rerun signatures of the last one" if signature_count > 1 else ""
             self._progress("note", ImportantNote(f"this version has another id to cite{lost}"))

@@ -89,7 +89,7 @@ def make_bundle(
         print(made.signer, [file.path for file in made.report.data])
     """
     from quorate.environments.version_options import version_options
-    from quorate.publishing.decisions import Consent, read_decisions, save_options
+    from quorate.publishing.decisions import Consent, read_decisions, save_before_run
     from quorate.publishing.making import require_script
     from quorate.publishing.project_bundles import ProjectBundleMaker
     from quorate.publishing.project_runs import ProjectChoices
@@ -127,8 +127,8 @@ def make_bundle(
     )
     withheld = _list_names("withhold", withhold)
     disclosed = _list_names("disclose", disclose)
-    save_options(withheld, disclosed, notes)
-    maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions()), notes)
+    save_before_run(withheld, notes)
+    maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions(withheld, disclosed)), notes)
     made = maker.make(request, ProjectChoices(has_new_clock=new_clock, is_forced=force), folder)
     return dataclasses.replace(made, notes=tuple(notes.lines))
 

@@ -68,7 +68,8 @@ class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     withhold: tuple[str, ...] = ()
     disclose: tuple[str, ...] = ()
     private_outputs: tuple[str, ...] = ()
-    public_outputs: tuple[str, ...] = ()
+    public_outputs: tuple[str, ...] | None = None
+    """It is present, though perhaps empty, once the author has answered the question about derived outputs."""
     seeds: str = ""
     each: str = ""
     seed: int | None = None

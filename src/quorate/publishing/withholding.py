@@ -18,6 +18,7 @@ import msgspec
 from quorate.bundle.code_files import is_code, is_never_withheld
 from quorate.bundle.format import (
     DOCUMENT_BYTES_MAX,
+    STDIN,
     WITHHELD_STDOUT,
     InputFile,
     NativeRuntime,
@@ -240,9 +241,9 @@ def describe_leaks(run: RecipeRun, leaks: Mapping[str, Leak]) -> PolicyRefused:
     said = f"{some(repeats, _NAMED_FILES_MAX)} of the withheld file{'s' if sources[1:] else ''} {some(sources)}"
     names = list(leaks)[:_NAMED_FILES_MAX]
     code = {name_of(path) for path, content in run.files.items() if is_code(path, content)}
-    data = [name for name in names if name not in code]
+    data = [name for name in names if name not in code and name != STDIN]
     ways = [f"add {write_options('--withhold', data)}"] if data else []
-    ways += ["remove the rows from the code"] if len(data) < len(names) else []
+    ways += ["remove the rows from the code or the standard input"] if len(data) < len(names) else []
     fix = f"{', and '.join(ways)}; if the rows may be public, add {write_options('--disclose', names)}"
     return PolicyRefused(said, field="withhold", fix=fix)
 

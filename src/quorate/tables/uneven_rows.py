@@ -71,8 +71,8 @@ class UnevenRows:
 
     def _refuse_long(self, name: str, options: ReadingOptions) -> UnclearTable:
         at = self._long[0]
-        # The option applies to every row, so one row that it may shift rules it out.
-        are_remarks = not len(self._short) and all(map(self._ends_with_remark, self._long))
+        # The option applies to every row, so one row that it may shift rules it out. Between spaces, any may.
+        are_remarks = not self._has_spaces and not len(self._short) and all(map(self._ends_with_remark, self._long))
         said = self._describe_length(at) + ("" if are_remarks else ", so its cells may be in the wrong columns")
         said += f": {show_row(self._grid, at)}"
         if not options.separator and 5 * np.count_nonzero(self._widths != self._width) > len(self._rows):

@@ -23,7 +23,7 @@ from quorate.bundle.format import sha256_of
 from quorate.bundle.verify import verify_bundle
 from quorate.errors import BadBundle, PolicyRefused, QuorateError, WrongKey
 from quorate.publishing.adoption import LocalProject, adopt_bundle, adopt_signature
-from quorate.publishing.decisions import Consent
+from quorate.publishing.decisions import Consent, read_decisions
 from quorate.publishing.withholding import read_salts, write_opening
 
 SIGNED = files_of("signed")
@@ -98,6 +98,16 @@ def test_a_secret_in_any_part_of_the_bundle_needs_consent(name):
     with pytest.raises(PolicyRefused, match="seems to contain"):
         adopt(files)
     adopt(files, disclosed=[os.path.basename(name)])
+
+
+def test_the_author_is_asked_about_what_the_host_has_derived():
+    assert "stdout" in adopt(files_of("withheld")).derived
+    PATH.unlink()
+    for select in (lambda question, choices: (), None):
+        consent = Consent(decisions=read_decisions(), select=select)
+        with pytest.raises(PolicyRefused, match=r"before you withheld .*stdout"):
+            adopt_bundle(Path("fetched.zip"), PATH, LocalProject({}, ()), consent, print)
+    assert not PATH.exists()
 
 
 def test_a_host_can_add_salts_but_cannot_replace_one():

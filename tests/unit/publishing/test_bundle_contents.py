@@ -10,12 +10,13 @@ from msgspec.structs import replace
 from tests.support.bundle_specimens import files_of
 from tests.support.scripts import write
 
-from quorate.bundle.format import InputFile, decode_recipe, sha256_of
+from quorate.bundle.format import InputFile, StepFiles, decode_recipe, sha256_of
 from quorate.client.results.array_elements import Element
 from quorate.errors import BadText, InvalidField, PolicyRefused
 from quorate.files.job_paths import job_folders
 from quorate.publishing.bundle_contents import BundleContents
-from quorate.publishing.decisions import Consent, read_decisions, require_none_withheld, save_options
+from quorate.publishing.decisions import Consent, read_decisions, save_before_run, save_disclosed
+from quorate.publishing.derived_outputs import list_derived, require_none_withheld
 from quorate.publishing.making import require_result
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.recipe_runs import RecipeRun
@@ -36,8 +37,8 @@ def check(withheld=(), *, inputs=(), outputs=(), stdout=b"", log=b"", tested=(),
     """Check the bundle of a run that has read `inputs`, and has only tested for the files in `tested`."""
     files = {"study.py": b"code", "visits.csv": b"1", **dict(inputs), **dict.fromkeys(tested, b"")}
     listed = tuple(InputFile(path, sha256_of(content), len(content)) for path, content in sorted(files.items()))
-    result = SimpleNamespace(read=files.keys() - tested, done=SimpleNamespace(output=stdout))
-    step = SimpleNamespace(folder="", outputs=dict(outputs), result=result)
+    result = SimpleNamespace(read=files.keys() - tested, done=SimpleNamespace(output=stdout, files=()))
+    step = SimpleNamespace(folder=given.pop("folder", ""), outputs=dict(outputs), result=result)
     run = SimpleNamespace(
         ran=SimpleNamespace(elements=[Element(0, "success", 0, stdout, dict(outputs))], logs=[log]),
         draft=SimpleNamespace(origin=SimpleNamespace(job=job_folders(is_nameless=False))),
@@ -45,12 +46,13 @@ def check(withheld=(), *, inputs=(), outputs=(), stdout=b"", log=b"", tested=(),
         inputs=files.keys() - tested,
         steps=(step,),
     )
-    recipe = RecipeRun(replace(RECIPE, inputs=listed), files, b"", large=dict.fromkeys(large))
+    recipe = RecipeRun(replace(RECIPE, inputs=listed), files, given.pop("stdin", b""), large=dict.fromkeys(large))
     contents = BundleContents(run, recipe, tested, Path("study.zip"))
-    save_options(withheld, given.get("disclosed", ()), print)
-    consent = Consent(withheld, decisions=read_decisions(), **given)
+    save_before_run(withheld, print)
+    consent = Consent(withheld, decisions=read_decisions(withheld, given.get("disclosed", ())), **given)
     contents.withhold(consent, ProjectRecord(), out)
     contents.review(consent, print)
+    save_disclosed(consent, print)
     return contents
 
 
@@ -134,6 +136,7 @@ def test_many_outputs_of_a_kind_are_one_choice():
     run = STUDY | {"outputs": {f"plots/{number}.png": b"%d" % number for number in range(40)}}
     assert not check(["raw"], select=lambda question, choices: (), **run).derived
     assert read_decisions().private_outputs == ("plots/*.png", "stdout")
+    assert check(inputs={"plots/7.png": b"7"}).private == ("plots/7.png",)
 
 
 def test_a_journal_goes_with_its_database():
@@ -171,6 +174,48 @@ def test_allowing_the_names_in_a_withheld_directory_does_not_publish_it(name):
     assert check(disclosed=[name], **STUDY).private == ("raw/people.csv",)
 
 
+def test_allowing_the_names_of_outputs_is_no_answer_about_their_contents():
+    run = STUDY | {"outputs": {"charts/a.png": b"chart"}}
+    assert not check(["raw"], disclosed=["charts"], select=lambda question, choices: (), **run).derived
+
+
+def test_what_elements_print_is_withheld_with_the_standard_output():
+    printed = "elements/1/printed-output.txt"
+    assert check(["stdout"], folder="elements/1", outputs={printed: b"7"}).private == (printed,)
+
+
+def test_an_input_is_searched_although_its_new_version_is_withheld():
+    with pytest.raises(PolicyRefused, match=r"c\.csv repeats"):
+        check(["raw", "res/c.csv"], inputs={"c.csv": TABLE[:-30]}, outputs={"c.csv": b"new"}, out=Path("res"))
+
+
+def test_a_withheld_output_is_searched_for_if_its_source_cannot_be_read():
+    with pytest.raises(PolicyRefused, match=r"fit\.txt repeats"):
+        check(["r.bin", "c.csv"], inputs={"r.bin": b"\0"}, outputs={"c.csv": TABLE, "fit.txt": TABLE[:-30]})
+
+
+def test_a_failed_command_removes_no_protection_and_saves_no_refused_name():
+    write({"raw/clean.py": "more code"})
+    with pytest.raises(PolicyRefused, match="is code"):
+        check(["raw", "raw/people.csv"], inputs={"raw/clean.py": b"more code"})
+    with pytest.raises(PolicyRefused, match="password"):
+        check(disclosed=["raw/people.csv"], stdout=SECRET)
+    assert read_decisions().withheld == ("raw/people.csv",)
+
+
+def test_a_withheld_output_stays_private_in_another_directory_and_stops_no_other_command():
+    check(["res/risk.txt"], outputs={"risk.txt": b"7"}, out=Path("res"))
+    assert check(outputs={"risk.txt": b"8"}, out=Path("other")).private == ("risk.txt",)
+    assert not check(read_decisions().withheld).private
+    assert not read_decisions().has_answers
+
+
+def test_an_output_derives_through_a_file_that_was_removed_later():
+    steps = [StepFiles(("raw",), (), (), ()), StepFiles((), (), (1,), ("a",)), StepFiles(("open",), (), (), ("b",))]
+    assert list_derived(steps, {"raw"}, ["a", "b"]) == ["a"]
+    assert list_derived((), {"raw"}, ["a", "b"]) == ["a", "b"]
+
+
 def test_a_damaged_file_of_decisions_stops_the_bundle():
     write({"quorate.toml": '<<<<<<< HEAD\nwithhold = ["raw"]\n'})
     with pytest.raises(BadText):
@@ -183,6 +228,7 @@ def test_a_damaged_file_of_decisions_stops_the_bundle():
         ({"inputs": {"copy.csv": TABLE}}, "contains the withheld file"),
         ({"outputs": {"some.csv": TABLE[:-30]}}, "repeats at least"),
         ({"stdout": TABLE[:-30]}, "repeats at least"),
+        ({"stdin": TABLE[:-30]}, "stdin repeats at least"),
         ({"tested": ["raw/people.csv"]}, "would publish those names"),
         ({"outputs": {"cache/fit/sum.nbc": b"2"}}, "numba may have copied"),
         ({"inputs": {"raw/people.csv": TABLE}, "large": ["raw/people.csv"]}, "is a large file"),

@@ -144,3 +144,27 @@ def test_a_withheld_database_is_read():
         database.executemany('INSERT INTO "the ""people" VALUES (?, ?)', zip(IDS, AGES, strict=True))
         search = LeakSearch({"p.db": database.serialize()})
     assert search.search([("fit.bin", pack(">i", AGES))], ()).leaks["fit.bin"].source == "p.db"
+
+
+@pytest.mark.parametrize("name", ["item3", "week2", "income_per_year", "survival_time"])
+def test_a_measurement_is_not_taken_for_a_label_by_one_word(name):
+    assert find(pack("<q", AGES), index_of(**{name: AGES}))
+
+
+@pytest.mark.parametrize("signs", [",.", ".,", " ,", "'."])
+def test_digits_may_be_grouped(signs):
+    cells = [f"{1000 * age + 0.5:,}".translate(str.maketrans(",.", signs)) for age in AGES]
+    assert find(pack("<d", (1000 * age + 0.5 for age in AGES)), index_of(income=cells))
+
+
+def test_long_numbers_and_common_names_identify_people():
+    numbers = [one[2:] for one in IDS]
+    names = [f"Ann {first}{last}son" for first in "ABCDEF" for last in "aeiou"]
+    assert find(" ".join(sorted(numbers)[:20]).encode(), index_of(patno=numbers))
+    assert find(" ".join(names[:5]).encode(), index_of(name=names + names[:15]))
+    assert not find(" ".join(IDS).encode(), index_of(code=IDS * 5, study=IDS * 5))
+
+
+def test_a_table_in_json_may_have_escaped_emoji():
+    table = json.dumps([{"id": one, "remark": f"\U0001f600 {one}\ud83d"} for one in IDS]).encode()
+    assert LeakSearch({"t.json": table}).search([("a", pickle.dumps(IDS))], ["a"]).leaks

@@ -1,6 +1,6 @@
 /** The results, with reports and figures first, and for each one the step, the code and the data that it came from. */
 import type { CheckedFile } from "../bundle/contents.js";
-import { INPUTS, OUTPUTS, STDOUT, withheldFiles } from "../bundle/format.js";
+import { INPUTS, OUTPUTS, STDOUT, WITHHELD_STDOUT, withheldFiles } from "../bundle/format.js";
 import type { ConsistentBundle } from "../bundle/verify.js";
 import { type Child, byName, card, countOf, element, lazyDetails, nameElement, pagedList } from "./elements.js";
 import { fileBrowser } from "./file-browser.js";
@@ -102,18 +102,21 @@ function sourcesView(bundle: ConsistentBundle, path: string): HTMLElement {
 export function resultsCard(bundle: ConsistentBundle): HTMLElement {
   const { outcome, files, largeCopies } = bundle;
   const paths = outcome.files.filter(({ size_bytes }) => size_bytes !== null).map(({ path }) => path);
-  const withheld = withheldFiles(outcome.files);
+  const withheld = withheldFiles(outcome.files).filter(({ path }) => path !== WITHHELD_STDOUT);
+  const count = paths.length + withheld.length;
   const stdout = files.get(STDOUT)!;
-  const printed = fileView("stdout.txt", stdout, {
+  const view = fileView("stdout.txt", stdout, {
     label: "Standard output",
     isOpen: stdout.sizeBytes > 0,
     tag: tagCopy(bundle, stdout),
   });
+  const isWithheld = count < outcome.files.length && stdout.sizeBytes === 0;
+  const printed = isWithheld ? element("p.note", "The standard output is withheld.") : view;
   const groups = groupResults(paths, (path, isOpen) => memberView(bundle, OUTPUTS + path, { isOpen }));
   const hasExhibits = paths.some((path) => [REPORT, FIGURE, TABLE].some((pattern) => pattern.test(path)));
   return card(
     "Results",
-    outcome.files.length ? `${countOf(outcome.files.length, "file")} and standard output` : "",
+    count ? `${countOf(count, "file")} and standard output` : "",
     fileBrowser([...files.keys(), ...largeCopies.keys()], (name, label) => memberView(bundle, name, { label })),
     hasExhibits ? [...groups, element("h3", "Printed"), printed] : [printed, ...groups],
     withheld.length > 0 && [

@@ -24,6 +24,8 @@ export const FORMAT = "quorate bundle 1";
 /** It adds the author's report and log, withheld outputs, packages from source, RO-Crate and SSH signatures. */
 export const REPORT_FORMAT = "quorate bundle 2";
 export const [RECIPE, OUTCOME, STDIN, STDOUT, LOG] = ["recipe.json", "outcome.json", "stdin", "stdout", "log"];
+/** The path of the withheld output that stands for a withheld standard output. */
+export const WITHHELD_STDOUT = ".quorate-stdout";
 export const [INPUTS, OUTPUTS, WHEELS, SIGNATURES, RECEIPTS] = ["in/", "out/", "wheels/", "signatures/", "receipts/"];
 export const [GIT_ATTRIBUTES, GIT_ATTRIBUTES_TEXT] = [".gitattributes", "* -text\n"];
 export const CRATE = "ro-crate-metadata.json";

@@ -151,9 +151,8 @@ def _publish(fetched: Path, ticket: Ticket, *, is_json: bool) -> dict[str, Any]:
         for name, entry in ticket.sent.items()
         if name.startswith(f"{PROJECT}/")
     }
-    consent = Consent(
-        ticket.withheld, ticket.disclosed, read_decisions(), confirmation.asker(), confirmation.selector()
-    )
+    decisions = read_decisions(ticket.withheld, ticket.disclosed)
+    consent = Consent(ticket.withheld, ticket.disclosed, decisions, confirmation.asker(), confirmation.selector())
     made = adopt_bundle(fetched, path, LocalProject(sent, ticket.named), consent, print_progress(is_json=is_json))
     ticket.bundle = ""  # a later look at this run must not replace a newer bundle
     ticket.save()

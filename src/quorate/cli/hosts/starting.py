@@ -64,7 +64,7 @@ def start_run(
         each=wanted.each and _relate(wanted.each, top),
     )
     files.require_sent(glob.glob(wanted.each or "", recursive=True), "each", "for an element")
-    decisions = read_decisions() if wanted.bundle else Decisions()
+    decisions = read_decisions(wanted.withhold, wanted.disclose) if wanted.bundle else Decisions()
     lasting = [_relate(name, top) for name in decisions.withheld]
     searched = [*wanted.withhold, *filter(os.path.lexists, lasting)] if wanted.bundle else []
     files.require_sent(searched, "withhold", "to search the bundle for its rows")

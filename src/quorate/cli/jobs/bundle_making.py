@@ -31,7 +31,8 @@ from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.model.program import NATIVE
 from quorate.publishing import making
-from quorate.publishing.decisions import Consent, Decisions, read_decisions, require_none_withheld
+from quorate.publishing.decisions import Consent, Decisions, read_decisions
+from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
 from quorate.publishing.project_runs import ProjectChoices, open_project
 from quorate.publishing.recipe_runs import RecipeRun
@@ -137,7 +138,8 @@ def _gather_consent(options: RunResultOptions) -> Consent:
     if isinstance(options, HostedResultOptions):
         decisions = Decisions(options.lasting, options.private_outputs)
         return Consent(options.withhold, options.disclose, decisions, ask=lambda question: True, is_hosted=True)
-    return Consent(options.withhold, options.disclose, read_decisions(), confirmation.asker(), confirmation.selector())
+    decisions = read_decisions(options.withhold, options.disclose)
+    return Consent(options.withhold, options.disclose, decisions, confirmation.asker(), confirmation.selector())
 
 
 class _WebAssemblyMaker(BundleMaker):

@@ -62,11 +62,11 @@ def run_in_project(
     given = _list_given(options) | _list_given(result_options)
     given = {name: str(value) if name in _PATHS else value for name, value in given.items() if name in _DEFAULTS}
     base = _choose_base(saved or SavedCommand(), words)
-    if result_options.save:
-        base = decisions.apply_options(base, (), {*result_options.disclose} - {*result_options.withhold})
     if result_options.new_clock:
         base = replace(base, clock=moment_of(now_ms() // 1000 * 1000))
-    command = _join(base, given, options.arg)
+    command = _join(
+        decisions.apply_disclosed(base, result_options.withhold, result_options.disclose), given, options.arg
+    )
     text = ""
     if result_options.save:
         command = replace(command, clock=command.clock or moment_of(read_clock_ms()))
@@ -109,7 +109,7 @@ def run_in_project(
 def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
     """Save the typed decisions. What the user adds to the file needs no further permission."""
     known = decisions.read_decisions().withheld if typed.withhold else ()
-    decisions.save_options(typed.withhold, typed.disclose, print_progress(is_json=output.json))
+    decisions.save_before_run(typed.withhold, print_progress(is_json=output.json))
     added = tuple(name for name in typed.withhold if name not in known)
     permissions = saved_permissions.list_permissions(SavedCommand(withhold=added))
     saved_permissions.remember_permissions(list(permissions))

@@ -29,7 +29,7 @@ def describe_choices(error: BadTable) -> dict[str, Any]:
 
 def ask_for_options(error: BadTable, given: Sequence[str]) -> list[str] | None:
     """Ask how to read an unclear table, and return the command with the chosen options, or None without an answer."""
-    if not isinstance(error, UnclearTable):
+    if not isinstance(error, UnclearTable) or not error.choices:
         return None
     flags = [confirmation.quote_words(_list_arguments(choice.options)) for choice in error.choices]
     question = f"{error.field}: {error.message}"

@@ -6,6 +6,7 @@ import shlex
 from pathlib import Path
 from typing import Any
 
+from quorate.bundle.format import WITHHELD_STDOUT
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.verify import BundleCheck
 from quorate.cli.terminal import render
@@ -22,10 +23,11 @@ def announce_bundle(made: MadeBundle, *, is_json: bool) -> dict[str, Any]:
     if not is_json:
         shown = [file for file in report.data if not file.is_withheld]
         carried = [package.name for package in report.packages if package.source == "bundle"]
+        has_stdout = all(file.path != WITHHELD_STDOUT for file in report.outputs)
         contents = [
             render.plural(len(report.code), "code file"),
             render.plural(len(shown), "data file"),
-            render.plural(len(report.outputs) + 1, "output"),
+            render.plural(sum(not file.is_withheld for file in report.outputs) + has_stdout, "output"),
             *(["the standard input"] if report.stdin_bytes else []),
             *([render.plural(len(report.variables), "variable")] if report.variables else []),
             *([f"your wheels of {', '.join(carried)}"] if carried else []),

@@ -42,19 +42,22 @@ def selector() -> Callable[[str, Sequence[str]], set[int]] | None:
 
 
 def _select(number: int, question: str, choices: Sequence[str]) -> set[int]:
-    lines = [printable(question), *(f"{at:3}  {printable(choice)}" for at, choice in enumerate(choices, 1))]
+    lines = [
+        *map(printable, question.split("\n")),
+        *(f"{at:3}  {printable(choice)}" for at, choice in enumerate(choices, 1)),
+    ]
     prompt = 'Which may be public? Type numbers such as 1,3-5, or "all". Enter keeps all private: '
     if not choices:
         prompt = "Press Enter to go on, or Ctrl-C to stop: "
     parse = functools.partial(_parse_selection, len(choices))
-    return (
-        parse(_read_answer(number, "\n".join((*lines, prompt)), prompt, lambda text: parse(text) is not None)) or set()
-    )
+    reminder = f"That is not among the choices. {prompt}"
+    answer = _read_answer(number, "\n".join((*lines, prompt)), reminder, lambda text: parse(text) is not None)
+    return parse(answer) or set()
 
 
 def _parse_selection(count: int, answer: str) -> set[int] | None:
     """Return the indexes that the answer selects, or None if it is not valid."""
-    if answer in ("all", "y", "yes"):
+    if answer == "all":
         return set(range(count))
     if answer in ("none", "n", "no"):
         return set()
@@ -74,7 +77,12 @@ def _find_terminal() -> int | None:
 def _is_yes(number: int, default: bool, question: str) -> bool:
     hint = f" [{'Y/n' if default else 'y/N'}] "
     valid = ("", "y", "yes", "n", "no")
-    answer = _read_answer(number, printable(question) + hint, f"Please answer y or n.{hint}", valid.__contains__)
+    answer = _read_answer(
+        number,
+        "\n".join(map(printable, question.split("\n"))) + hint,
+        f"Please answer y or n.{hint}",
+        valid.__contains__,
+    )
     return answer.startswith("y") if answer else default
 
 

@@ -17,28 +17,35 @@ WINDOW_ROWS = 100
 """A large table is sampled in windows of consecutive rows, which include its first and its last rows."""
 UNIQUE_SHARE = 0.8
 _GAPS = frozenset({"", "na", "nan", "n/a", "null", "none", "nat", ".", "?", "-", "--"})
+_DECIMAL_COMMA = re.compile(r"-?(0,\d+|[\d.\s]+,(\d\d?|\d{4,})|\d+(\.\d{3}){2,})")
+_WITH_POINT = str.maketrans("", "", ",' \xa0\u202f")
+_WITH_COMMA = str.maketrans(",", ".", ".' \xa0\u202f")
 _MONTH = "(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*"
 _TIME = re.compile(
     rf"(?i)(\d{{4}}([-/.]|[- ]?[qmw])\d\d?([-/.]\d\d?)?|\d\d?[-/.](\d\d?[-/.])?(\d\d|\d{{4}})|q\d.?\d{{4}}"
     rf"|\d\d?:\d\d[\d:.]*|([a-z]+, )?[\d ./-]*{_MONTH}[ ./,-]*\d[\d ./,-]*)([ t].*)?"
 )
-_LABEL_NAME = re.compile(
-    r"\b(countr(y|ies)|nation|state|province|region|county|district|municipality|city|town|area|location|entity|geo"
-    r"|geoid|tract|iso|fips|nuts|site|station|species|gene|probe|snp|protein|product|item|sku|ticker|symbol"
-    r"|date|datetime|time|timestamp|year|quarter|month|week|day|hour|period)(name|code|id)?\b"
+_GROUPS = (
+    "countr(y|ies)|nation|state|province|region|county|district|municipality|city|town|location|entity|geo|tract|iso"
+    "|fips|nuts|site|station|species|gene|probe|snp|protein|product|sku|ticker|symbol"
+    "|date|datetime|timestamp|year|quarter|month|week|day|hour|period"
 )
+_TEXT_LABEL = re.compile(rf"\b({_GROUPS}|area|item|time|variable|question|term|label)(name|code|id)?\b")
+_NUMBER_LABEL = re.compile(rf"(\w+ )?({_GROUPS}) ?(code|id|num|number|no)?")
+_PEOPLE = "pat(ient)?|subj(ect)?|participant|person|respondent|customer|client|employee|student|member|user|household"
 _PERSON_NAME = re.compile(
-    r"((patient|subject|participant|person|respondent|customer|client|employee|student|member|user|account|household"
-    r"|case|record|study|full|first|last|family|sur) ?)?(id|name|number|no|code)?|[psu]id|u?subjid"
-    r"|mrn|ssn|e ?mail|phone"
+    rf"(.* )?({_PEOPLE}) ?(id|name|number|no|nr|code)|({_PEOPLE})|(account|case|record|study) ?(id|number|no)"
+    r"|((full|first|last|family|sur) ?)?name|[psu]?id|usubjid|mrn|ssn|e ?mail|phone"
 )
-_PLACES = frozenset(
+_GENE = re.compile(r"ENS[A-Z]+[\d.]+|(rs|cg|[NX][MRP]_|ILMN_|FBgn|(?i:gene)_?)[\d.]+|\w+_at")
+_KNOWN_LABELS = frozenset(
     {
         *("brazil", "canada", "china", "egypt", "france", "germany", "india", "italy", "japan", "kenya", "mexico"),
         *("nigeria", "peru", "spain", "alabama", "california", "ohio", "texas", "london", "paris", "tokyo", "chicago"),
+        *("tp53", "actb", "gapdh", "egfr", "brca1", "myc", "a1bg", "a2m", "aaas"),
     }
 )
-"""A column with several of these lists places, whatever its header says."""
+"""A column with several of these lists places or genes, whatever its header says."""
 
 
 class PrivateTable(NamedTuple):
@@ -61,7 +68,7 @@ def sample_rows(count: int, rows_max: int) -> Sequence[int]:
 def parse_number(cell: str | bytes) -> float:
     """Return the value of a cell, or NaN if it is no number that 32 bits can hold."""
     try:
-        number = float(cell.replace(",", ".") if isinstance(cell, str) else cell)
+        number = float(cell)
     except ValueError:
         return math.nan
     return number if abs(number) < 1e38 else math.nan
@@ -73,7 +80,8 @@ class ColumnSample:
     def __init__(self, name: str, cells: Iterable[str]) -> None:
         self.name = name
         texts = [cell.strip() for cell in cells]
-        self.by_row = [parse_number(text) for text in texts]
+        spelling = _WITH_COMMA if any(map(_DECIMAL_COMMA.fullmatch, texts[:WINDOW_ROWS])) else _WITH_POINT
+        self.by_row = [parse_number(text.translate(spelling)) for text in texts]
         self.numbers = [number for number in self.by_row if not math.isnan(number)]
         self._filled = [text for text in texts if text.lower() not in _GAPS]
         self._distinct = set(self._filled)
@@ -99,16 +107,22 @@ class ColumnSample:
     @cached_property
     def is_label(self) -> bool:
         """Whether the column names times, places or other groups by which results are reported."""
-        if self.is_numeric:  # a reaction time or an area is a measurement
-            return bool(_LABEL_NAME.search(self._header)) and all(map(float.is_integer, self.numbers))
-        places = _PLACES.intersection(map(str.lower, self._distinct))
-        return bool(_LABEL_NAME.search(self._header)) or len(places) >= 3 or self._most_match(_TIME)
+        if self.is_numeric:  # numbered columns, such as week1 and week2, are measurements
+            is_named = _NUMBER_LABEL.fullmatch(self._header) and not self.name[-1].isdigit()
+            return bool(is_named) and all(map(float.is_integer, self.numbers))
+        if _TEXT_LABEL.search(self._header) and not self.names_people:
+            return True
+        known = _KNOWN_LABELS.intersection(map(str.lower, self._distinct))
+        return len(known) >= 3 or self._most_match(_TIME) or self._most_match(_GENE)
 
     @property
     def is_identifier(self) -> bool:
-        """Whether each text names one row, or one person with several rows."""
-        is_repeated_id = self.names_people and len(self._distinct) >= 10 and (self._header != "name" or self.has_codes)
-        return not self.is_numeric and not self.is_label and (self.is_unique or is_repeated_id)
+        """Whether each cell names one row, or one person with several rows."""
+        count = len(self._distinct)
+        if self.is_numeric:  # short or consecutive numbers look like any count
+            return self.names_people and 10_000 <= min(self.numbers) < max(self.numbers) - 10 * count
+        may_be_groups = self._header == "name" and 2 * count < len(self._filled)
+        return not self.is_label and (self.is_unique or (self.names_people and count >= 10 and not may_be_groups))
 
     @cached_property
     def is_measurement(self) -> bool:

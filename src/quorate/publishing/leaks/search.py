@@ -15,7 +15,7 @@ from quorate.publishing.leaks import texts
 from quorate.publishing.leaks.columns import PrivateTable
 from quorate.publishing.leaks.rows import index_tables, split_table
 from quorate.publishing.leaks.unpacking import is_text
-from quorate.publishing.leaks.values import COLUMNS_MAX, Leak, ValueIndex
+from quorate.publishing.leaks.values import Leak, ValueIndex, count_searched_columns
 
 PLAIN_CELLS_MAX = 5_000_000
 """Without the reader of `quorate.tables`, each cell is a Python object. Only so many of a file are then read."""
@@ -35,7 +35,8 @@ class LeakSearch:
 
     def __init__(self, withheld: Mapping[str, bytes]) -> None:
         self._withheld = withheld
-        tables = [table for name, content in withheld.items() for table in _read_tables(name, content)]
+        width = count_searched_columns(len(withheld))
+        tables = [table for name, content in withheld.items() for table in _read_tables(name, content, width)]
         sources = {table.source for table in tables}
         self.unread = [name for name, content in withheld.items() if content and name not in sources]
         self._values = ValueIndex(tables)
@@ -84,8 +85,8 @@ def _open(content: bytes | Path) -> BinaryIO:
     return io.BytesIO(content) if isinstance(content, bytes) else content.open("rb")
 
 
-def _read_tables(name: str, content: bytes) -> Iterator[PrivateTable]:
-    """Yield the tables of a withheld file.
+def _read_tables(name: str, content: bytes, width: int) -> Iterator[PrivateTable]:
+    """Yield the tables of a withheld file, with the cells of their first `width` columns.
 
     `quorate.tables` needs an extra, reads no JSON, and refuses what is ambiguous. A guard must work all the same, so it
     then takes the rows as the search for rows splits them.
@@ -98,11 +99,11 @@ def _read_tables(name: str, content: bytes) -> Iterator[PrivateTable]:
 
             source = CsvSource(content, name, ReadingOptions())
             if len(source.rows) > 1:
-                yield PrivateTable(name, source.names, [source.cells(at) for at in range(len(source.names))])
+                yield PrivateTable(name, source.names, [source.cells(at) for at in range(len(source.names))[:width]])
                 return
     with suppress(BadTable):
         for text in texts.read_texts(content):
             if table := split_table(text):
-                header = max(table.header, key=lambda row: sum(map(bool, row)))[:COLUMNS_MAX]
-                rows = (row[: len(header)] for row in islice(table.rows, PLAIN_CELLS_MAX // len(header)))
+                header = max(table.header, key=lambda row: sum(map(bool, row)))
+                rows = (row[:width] for row in islice(table.rows, PLAIN_CELLS_MAX // len(header[:width])))
                 yield PrivateTable(name, header, list(zip_longest(*rows, fillvalue="")))

@@ -50,7 +50,7 @@ def read_texts(content: bytes) -> Iterator[str]:
         except UnicodeDecodeError as fault:
             is_cut = fault.start > len(data) - 4
             text = data.decode("utf-8" if is_cut else "cp1252", errors="replace")
-        yield _flatten(text)
+        yield _flatten(text).encode(errors="replace").decode()
 
 
 def unpack(content: bytes) -> bytes:
@@ -163,6 +163,7 @@ def _flatten_markup(text: str) -> str:
         text = html.unescape(re.sub(r"</?[a-zA-Z][^<>\n]*+>", "\t", text))
     if "\\u" in text:
         text = re.sub(r"\\u([0-9a-f]{4})", lambda escape: chr(int(escape[1], 16)), text)
+        text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")  # JSON escapes an emoji in halves
     if "{" in text or "[" in text:
         text = _RECORD.sub(lambda record: f"\n{_join(_KEY.sub('', record[0][1:-1]))}\n", text).replace("\\/", "/")
     return text

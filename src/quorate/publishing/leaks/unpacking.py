@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, BinaryIO
 
-import lz4.frame
+import lz4.frame  # type: ignore[import-untyped]
 from ahocorasick_rs import BytesAhoCorasick
 
 from quorate.files.zip_archives import ZIP_MAGIC

@@ -64,6 +64,8 @@ class _Probe(ABC):
 
     leak: Leak
     count: int
+    examined_max = math.inf
+    """After so many different patterns in a file, only their number is judged."""
 
     @abstractmethod
     def list_patterns(self) -> Iterator[bytes]: ...
@@ -79,6 +81,8 @@ class _Probe(ABC):
 
 class _Identifiers(_Probe):
     """The cells of a column that names rows or people."""
+
+    examined_max = 100
 
     def __init__(self, table: PrivateTable, index: int, sample: ColumnSample, bytes_max: int) -> None:
         self.leak = Leak(table.source, f"identifiers from the column {sample.name!r}")
@@ -122,6 +126,8 @@ class _Identifiers(_Probe):
 
 def _estimate_chance(text: str) -> float:
     """Return the chance that the text begins at a given byte of unrelated numbers, digests or Base64."""
+    if text.isdigit():
+        return float(10 ** -len(text))
     return float((16 if re.fullmatch("[-0-9a-f. ]+", text) else 64) ** -len(text))
 
 
@@ -246,9 +252,14 @@ def _probe_matrices(source: str, samples: Sequence[ColumnSample]) -> Iterator[_P
             yield _Scattered(leak, pairs, form)
 
 
+def count_searched_columns(table_count: int) -> int:
+    """Return how many columns of each table are searched for."""
+    return max(5, min(COLUMNS_MAX, 10 * COLUMNS_MAX // max(1, table_count)))
+
+
 def _list_probes(table: PrivateTable, table_count: int, *, has_scattered: bool) -> Iterator[_Probe]:
     """Yield the probes of one of `table_count` tables, which share the limits."""
-    columns = table.columns[:COLUMNS_MAX]
+    columns = table.columns[: count_searched_columns(table_count)]
     rows = sample_rows(len(columns[0]), SAMPLED_CELLS // table_count // len(columns))
     samples = [
         ColumnSample(name[:60], (cells[row] for row in rows)) for name, cells in zip(table.names, columns, strict=False)
@@ -271,6 +282,7 @@ class ValueIndex:
 
     def __init__(self, tables: Sequence[PrivateTable]) -> None:
         tables = [table for table in tables if table.columns and len(table.columns[0]) > 1]
+        self._has_all_columns = all(len(one.names) <= count_searched_columns(len(tables)) for one in tables)
         self._probes = [
             probe
             for number, table in enumerate(tables)
@@ -297,11 +309,12 @@ class ValueIndex:
                 index = bisect_right(self._starts, number) - 1
                 probe = self._probes[index]
                 pattern = number - self._starts[index]
-                if probe.proves_alone(pattern, block, start):
+                if len(found[probe]) < probe.examined_max and probe.proves_alone(pattern, block, start):
                     return SearchResult(probe.leak, is_complete=False)
                 found[probe].add(pattern)
             for probe, patterns in found.items():
                 is_allowed = may_have_keys and isinstance(probe, _Identifiers)
                 if not is_allowed and probe.proves_together(patterns, searched_bytes):
                     return SearchResult(probe.leak, is_complete=False)
-        return SearchResult(None, is_complete=(is_plain or not searched_bytes) and not unpacker.is_cut)
+        is_complete = is_plain and self._has_all_columns and not unpacker.is_cut
+        return SearchResult(None, is_complete or not searched_bytes)
