@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.errors import OtherVersion
 
 OLDEST = 9
-NEWEST = 12
+NEWEST = 13
 """New networks begin with it. Once it is released, each further field, transaction or rule needs the next number."""
 
 
@@ -52,6 +52,8 @@ class Rules(NamedTuple):
     clears_honest_votes: bool = False
     copies_ledger: bool = False
     seals_programs: bool = False
+    relays_reveals: bool = False
+    trims_copies: bool = False
 
     def allows(self, capability: str) -> bool:
         return capability.partition(":")[0] not in self.later_kinds
@@ -77,11 +79,13 @@ _TENTH = Rules(
     service_edition=2,
 )
 _ELEVENTH = _TENTH._replace(service_edition=3)
+_TWELFTH = _ELEVENTH._replace(spreads_replicas=True, clears_honest_votes=True, seals_programs=True, copies_ledger=True)
 RULES: Mapping[int, Rules] = {
     9: Rules(offers_name_protocol=False, engine_at_tie=""),
     10: _TENTH,
     11: _ELEVENTH,
-    12: _ELEVENTH._replace(spreads_replicas=True, clears_honest_votes=True, seals_programs=True, copies_ledger=True),
+    12: _TWELFTH,
+    13: _TWELFTH._replace(relays_reveals=True, trims_copies=True),
 }
 """Protocol 11 changes no rule of a transaction that existed before. It adds the handover of a sequencer, and native
 services. The rules of a released protocol never change."""
