@@ -90,6 +90,12 @@ class Transport(Protocol):
 
     def peers(self) -> frozenset[NodeId]: ...
 
+    def follow(self, peer: NodeId) -> bool:
+        """Keep `peers` right about this member for the next minutes. Return whether it is still being looked for.
+
+        Behind hubs, `peers` may lack a member that this node has neither followed nor exchanged a message with.
+        """
+
     def has_second_copy(self) -> bool:
         """Return whether another process has just proved that it runs with this node's keys."""
 

@@ -95,8 +95,14 @@ async def undisturbed(opened: Opened, second: Receiver) -> AsyncIterator[None]:
 @contextlib.asynccontextmanager
 async def spying(options: dict[str, str], key: str = "q/**") -> AsyncIterator[tuple[Any, list[tuple[str, bytes]]]]:
     session, seen = await asyncio.to_thread(own_software, options), []
+
+    def record(sample: Any) -> None:
+        """A sender in the attachment is written into the key, where earlier releases have it."""
+        sender = "*" if sample.attachment is None else sample.attachment.to_bytes().hex()
+        seen.append((str(sample.key_expr).replace("*", sender), sample.payload.to_bytes()))
+
     try:
-        session.declare_subscriber(key, lambda sample: seen.append((str(sample.key_expr), sample.payload.to_bytes())))
+        session.declare_subscriber(key, record)
         yield session, seen
     finally:
         await asyncio.to_thread(session.close)
@@ -357,6 +363,28 @@ async def test_spokes_move_to_a_hub_that_joins_and_keep_two_links(opened: Opened
             await until_linked(spoke, nodes(*HUBS))
 
 
+def put_in_both_forms(session: Any, key: str, payload: bytes) -> None:
+    inbox, _, sender = key.rpartition("/")
+    session.put(key, payload)
+    session.put(f"{inbox}/*", payload, attachment=bytes.fromhex(sender))
+
+
+async def test_among_many_members_a_spoke_follows_only_the_peers_in_use(
+    opened: Opened, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.adapters.transport.hubs.FOLLOW_ALL_MAX", 2)
+    _, second, third, _ = await enter(opened, HubMesh(tmp_path), 0, 1, 2, HUBS[0])
+    third.blobs[DIGEST] = os.urandom(1_000_000)
+    await until(lambda: opened[3].peers() == nodes(0, 1, 2) and all(one.peers() for one in opened))
+    assert opened[0].peers() == nodes(HUBS[0])
+    await opened[0].send(node(1), b"to a stranger")
+    await until(lambda: second.messages)
+    assert await opened[0].fetch(node(2), DIGEST, 0, 1_000_000, PATIENCE) == third.blobs[DIGEST]
+    assert node(2) not in opened[1].peers()
+    await until(lambda: not any([opened[1].follow(node(2)), opened[1].follow(node(3))]))
+    assert opened[1].peers() == nodes(0, 2, HUBS[0])
+
+
 async def test_a_hub_can_neither_read_nor_forge_nor_repeat(opened: Opened, tmp_path: Path) -> None:
     mesh, secret = HubMesh(tmp_path), os.urandom(20_000)
     async with spying(hub_options(mesh.settings(HUBS[0]))) as (hub, seen):
@@ -374,10 +402,10 @@ async def test_a_hub_can_neither_read_nor_forge_nor_repeat(opened: Opened, tmp_p
         lies = [letter, letter[:9] + b"\x01" + letter[10:], framed(b"plain"), its_own, SEALED, b""]
         token = hub.liveliness().declare_token(KEYS.up(node(2), "0_1_0"))
         for lie in lies:
-            hub.put(key, lie)
-        await until(lambda: opened[1].refused >= refused + len(lies))
+            put_in_both_forms(hub, key, lie)
+        await until(lambda: opened[1].refused >= refused + 2 * len(lies))
         for old in recorded:
-            hub.put(*old)
+            put_in_both_forms(hub, *old)
         await opened[0].send(node(1), b"after")
         await until(lambda: len(second.messages) > 1)
         assert (first.messages, second.messages) == ([], [(node(0), secret), (node(0), b"after")])

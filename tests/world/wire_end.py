@@ -131,6 +131,9 @@ class WireEnd:
         self.members = members
         self._wire.network.version += 1
 
+    def follow(self, peer: NodeId) -> bool:
+        return False
+
     def has_second_copy(self) -> bool:
         return self.sees_second_copy
 

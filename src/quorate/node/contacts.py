@@ -6,7 +6,8 @@ cost a message of every member.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Collection, Iterable, Mapping
 
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.model.discovery import WANTED
@@ -15,6 +16,9 @@ from quorate.node.membership import Membership
 from quorate.ports import Transport
 
 _Nodes = frozenset[NodeId]
+FOLLOW_AGAIN_MS = 60_000
+LENDERS_MAX = 16
+_POLL_S = 0.05
 
 
 class Contacts:
@@ -29,6 +33,7 @@ class Contacts:
         self._validator_history = validator_history
         self._peers: _Nodes = frozenset()
         self._made_of: tuple[_Nodes, _Nodes, bool] = (frozenset(), frozenset(), False)
+        self._followed_for: tuple[object, ...] = ()
 
     @property
     def is_large(self) -> bool:
@@ -42,6 +47,40 @@ class Contacts:
             self._peers = linked if linked <= members else linked & members
             self._peers = self._peers | {self._own} if itself else self._peers
         return self._peers
+
+    def follow_needed(self, now: Millis, *, is_requester: bool) -> None:
+        """Follow the members whose presence matters to this node although it may not write to them.
+
+        The ledger and the governors need everybody, and everybody needs them. A requester needs all providers only in a
+        small network. In a large one, it follows those that answer its searches.
+        """
+        members = self._members
+        state = (now // FOLLOW_AGAIN_MS, members.ids, members.governors, self._validator_history.newest)
+        if state == self._followed_for:
+            return
+        self._followed_for = state
+        needed = {*self._validator_history.newest.accounts, *members.governors.accounts, *members.heard_governors}
+        own = members.get(self._own)
+        if self._own in needed or (own and own.role == "validator") or (is_requester and not self.is_large):
+            needed |= members.ids
+        for member in needed:
+            self._transport.follow(member)
+
+    def list_reachable(self, members: Iterable[NodeId]) -> list[NodeId]:
+        """Follow these members, and return the others among them that are there or are still being looked for."""
+        peers = self._transport.peers()
+        return [one for one in members if one != self._own and (self._transport.follow(one) or one in peers)]
+
+    async def look_for(self, members: Collection[NodeId]) -> None:
+        """Wait until `peers` is right about these members. That takes some seconds if a stranger is absent."""
+        while members := [one for one in members if self._transport.follow(one)]:
+            await asyncio.sleep(_POLL_S)
+
+    async def look_for_lenders(self, first: Collection[NodeId] = ()) -> None:
+        """Look for some providers that may have a package. The oldest are the most likely to."""
+        providers = [one for one in self._members.all() if one.role == "provider" and not one.removed_ms]
+        oldest = sorted(providers, key=lambda member: member.joined_ms)[:LENDERS_MAX]
+        await self.look_for([*first, *(member.account for member in oldest)])
 
     def to_notify(self, peers: _Nodes, heard: Mapping[NodeId, Millis]) -> list[NodeId]:
         """Sorted, as everywhere when a node sends to a set, so that simulations can be repeated."""

@@ -147,7 +147,7 @@ class Node:
         self._idle_saves = asyncio.Semaphore(SAVES_IN_FLIGHT_MAX)
         self._signing = asyncio.Lock()
         self._background: set[asyncio.Task[None]] = set()
-        self.presence = Presence(self.peers)
+        self.presence = Presence(self.peers, ports.transport.follow)
         self._lacked_ms = self._lack_told_ms = Millis(0)
         self.before_sending: Callable[[Turn], Awaitable[None]] | None = None
         """Delays what follows the save of a turn, while later turns go on. It must return in the order of its calls."""
@@ -467,6 +467,7 @@ class Node:
         return self.contacts.to_notify(peers, self.heard)
 
     def _watch_peers(self) -> None:
+        self.contacts.follow_needed(self.now(), is_requester=any(role.name == "requester" for role in self.roles))
         self.quorum_reads.watch_sequencer()
         fresh = self.presence.poll(self.now())
         if self.clocks.has_leapt():  # all compare their clocks anew

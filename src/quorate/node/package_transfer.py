@@ -82,6 +82,7 @@ async def lend_runtime_package(
 async def runtime_package_from_peers(node: Node, sha256: bytes) -> bytes:
     """Raises UnknownBlob. The largest one is smaller than the largest blob, so it may lie in memory."""
     size_bytes, file = _runtime_sizes().get(sha256), io.BytesIO()
+    await node.contacts.look_for_lenders()
     peers = sorted(node.peers() - {node.node_id})
     if not size_bytes or not await download(node.fetcher, sha256, size_bytes, file, sources=(), others=peers):
         raise UnknownBlob(f"no peer has the runtime package {sha256.hex()[:16]}", field="sha256")

@@ -85,6 +85,7 @@ class Releases:
 
     async def _poll(self) -> list[_Polled]:
         node, question = self._node, AskRelease(self._node.network)
+        await node.contacts.look_for(node.members.ids)
         reached = node.peers() | {node.node_id}
 
         async def polled(member: KnownMember) -> _Polled:

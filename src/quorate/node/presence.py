@@ -19,10 +19,16 @@ _NOBODY: frozenset[NodeId] = frozenset()
 
 
 class Presence:
-    """`connected` returns the present peers. `now` is of this node's clock, `said_ms` of the peer's."""
+    """`connected` returns the present peers, and `follow` whether a peer is still being looked for.
 
-    def __init__(self, connected: Callable[[], frozenset[NodeId]]) -> None:
+    `now` is of this node's clock, `said_ms` of the peer's.
+    """
+
+    def __init__(
+        self, connected: Callable[[], frozenset[NodeId]], follow: Callable[[NodeId], bool] = lambda peer: False
+    ) -> None:
         self._connected = connected
+        self._follow = follow
         self._peers: frozenset[NodeId] = frozenset()
         self._first_ms: Millis | None = None
         self._polled_ms = Millis(0)
@@ -82,7 +88,7 @@ class Presence:
         """Why a peer should not be drawn; the text continues "it ...". Empty if it may be."""
         if peer in self._goodbyes:
             return "has said goodbye"
-        if peer in self._peers or self._first_ms is None:
+        if peer in self._peers or self._first_ms is None or self._follow(peer):
             return ""
         missing_ms = self._polled_ms - self._missed_ms.get(peer, self._first_ms)
         return "cannot be reached from this node" if missing_ms > FLAP_MS and peer not in self._connected() else ""

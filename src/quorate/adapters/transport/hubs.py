@@ -13,6 +13,7 @@ from math import inf
 
 from quorate.adapters.transport.mesh_base import Above
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.reachability import RETURN_S
 from quorate.adapters.transport.relayed_frames import SIDES, RelayedRoutes
 from quorate.adapters.transport.session_options import hub_options, spoke_options
 from quorate.crypto.digests import digest
@@ -41,6 +42,11 @@ _EMPTY_LINK_S = 10.0
 _MEMBERS_OF_PLAIN_WAIT = 6
 _WAIT_FACTOR_MAX = 30
 _REPAIR_MEMORY_S = 86_400.0
+FOLLOW_ALL_MAX = 16
+"""Among more members, a spoke has presence and keys only for the hubs and for the peers in use."""
+IN_USE_S = 300.0
+"""A peer that was not used for this long is no longer looked for, once either side has lost its connections."""
+_TOKEN_WAIT_S = 3.0
 _FILES = 4 * MEMBERS_MAX
 
 
@@ -141,6 +147,38 @@ class SpokeRoutes(RelayedRoutes):
         self._empty_link_s = dict.fromkeys(SIDES, _EMPTY_LINK_S)
         self._changed_at = -inf
         self._stale: set[int] = set()
+        self._used_at: dict[NodeId, float] = {}
+        self._followed_since: dict[NodeId, float] = {}
+
+    def use(self, peer: NodeId) -> None:
+        if not self.admits(peer):
+            return
+        now = time.monotonic()
+        if not self._is_in_use(peer):
+            self._followed_since[peer] = now
+        self._used_at[peer] = now
+        for session in self._sessions.values():
+            session.follow(peer)
+
+    def is_awaited(self, peer: NodeId) -> bool:
+        has_token = peer in self._peers and self._peers[peer].tokens
+        until = self._followed_since.get(peer, -inf) + (RETURN_S if has_token else _TOKEN_WAIT_S)
+        is_proved = peer in self._peers and self._peers[peer].proved_at >= self._followed_since.get(peer, inf)
+        return time.monotonic() < until and not is_proved and peer not in self.attendance
+
+    def set_members(self, members: frozenset[NodeId]) -> None:
+        super().set_members(members)
+        for node in self._list_followed():
+            for session in self._sessions.values():
+                session.follow(node)
+
+    def _is_in_use(self, node: NodeId) -> bool:
+        is_recent = time.monotonic() < self._used_at.get(node, -inf) + IN_USE_S
+        return is_recent or node in self._addresses or len(self.settings.members) <= FOLLOW_ALL_MAX
+
+    def _list_followed(self) -> list[NodeId]:
+        """Its own tokens show a second copy of this node."""
+        return [node for node in self.settings.members if node == self.settings.node or self._is_in_use(node)]
 
     async def start(self) -> None:
         for side in SIDES:
@@ -179,6 +217,7 @@ class SpokeRoutes(RelayedRoutes):
     async def _is_good(self, side: int, address: str) -> bool:
         for hub in await self._sessions[side].links():
             self._found[address] = hub
+            self.use(hub)
             if self._sessions[side].has_lost_link:
                 return False  # Zenoh has reconnected by itself, and may have lost declarations in either direction
             if hub in self._peers and (self._sessions[side], 0) in self._peers[hub].tokens:

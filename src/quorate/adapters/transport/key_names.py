@@ -5,6 +5,7 @@ q/NETWORK/NODE/up/WORD          a liveliness token: it stands as long as the ses
 q/NETWORK/find/TOPIC/NODE       what a node answers; a topic has four words
 
 A node with links to two hubs has a session for each, its sides 0 and 1. Every other node has only side 0.
+Behind hubs, SENDER is `*` and the sender is in an attachment, unless the receiver runs a release before 0.6.0.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ _NODE = re.compile(r"[0-9a-f]{64}")
 _WORD = re.compile(r"[0-9a-z.:\[\]_-]{1,320}")
 PAUSE, BYE = "pause", "bye"
 """The last token of a session: another session follows, or none."""
+TAKES_PIECES = "p"
+"""Ends the name of a run that accepts pieces and attachments. Earlier releases only compare such names."""
 
 
 class Channel(IntEnum):
@@ -62,8 +65,9 @@ class KeyNames:
         """Without a node, the pattern for all nodes."""
         return f"{self.prefix}/find/{topic}/{node.hex() if node is not None else '*'}"
 
-    def all_up(self) -> str:
-        return f"{self.prefix}/*/up/*"
+    def all_up(self, node: NodeId | None = None) -> str:
+        """Return the pattern for the tokens of one node, or of all nodes."""
+        return f"{self.prefix}/{node.hex() if node is not None else '*'}/up/*"
 
     def node_up(self, key: str) -> tuple[NodeId, str] | None:
         """Decodes an `up` key. None for other keys."""

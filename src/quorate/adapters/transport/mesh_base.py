@@ -6,17 +6,20 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
+import os
 import secrets
 import signal
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from quorate.adapters.transport.address_book import AddressBook
-from quorate.adapters.transport.key_names import BYE, PAUSE, Channel, KeyNames
+from quorate.adapters.transport.key_names import BYE, PAUSE, TAKES_PIECES, Channel, KeyNames
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.reachability import Attendance
+from quorate.adapters.transport.reliable_stream import NAME_BYTES, Stream
 from quorate.adapters.transport.second_copy import SecondCopyDetector
 from quorate.adapters.transport.zenoh_session import Session, open_zenoh
 from quorate.errors import PortTaken, QuorateError
@@ -35,6 +38,7 @@ class Above(NamedTuple):
     frame: Callable[[NodeId, Channel, bytes], None]
     reached: Callable[[NodeId], None]
     waiting_bytes: Callable[[], int]
+    ping: Callable[[NodeId], None] = lambda peer: None
 
 
 class Routes(ABC):
@@ -44,7 +48,7 @@ class Routes(ABC):
         self.settings, self._above = settings, above
         self.attendance = Attendance(time.monotonic, linger_s)
         self.refused = self.opened = 0
-        self._run = secrets.token_hex(8)
+        self._run = secrets.token_hex(8) + TAKES_PIECES
         self.second_copy = SecondCopyDetector(settings, self._run, self._send_to_copies)
         self._sessions: dict[int, Session] = {}
         self._replies: Mapping[str, bytes] = {}
@@ -87,6 +91,20 @@ class Routes(ABC):
                 self.attendance.forget(node)
                 self._addresses.pop(node, None)
 
+    def make_stream(self, peer: NodeId, channel: Channel) -> Stream:
+        return Stream(os.urandom(NAME_BYTES), partial(self.put, peer, channel))
+
+    def use(self, peer: NodeId) -> None:  # noqa: B027
+        """Follow the presence of the peer for a while. Only a spoke does not follow everybody anyway."""
+
+    def is_awaited(self, peer: NodeId) -> bool:
+        """Return whether the peer has been followed too briefly to say that it is absent."""
+        return False
+
+    def _list_followed(self) -> Sequence[NodeId | None]:
+        """Return the nodes whose tokens a new session subscribes to. None stands for all."""
+        return [None]
+
     def record_own_token(self, session: Session, word: str, is_up: bool) -> None:
         self.second_copy.record_token(session, word, is_up)
 
@@ -110,6 +128,7 @@ class Routes(ABC):
 
         def replied(node: NodeId, data: bytes) -> None:
             if is_open and self.admits(node):
+                self.use(node)
                 hear(node, data)
 
         try:
@@ -152,8 +171,9 @@ class Routes(ABC):
         """The token has the run, a number that tells the sessions of one run apart, and `detail`."""
         opened = await open_zenoh(options, self.settings.listen)
         self.opened += 1
-        self._sessions[side] = Session(opened, KeyNames.of(self.settings.network), self.settings.node, self)
-        self._sessions[side].declare(side, f"{self._run}_{self.opened}_{detail}", self._replies)
+        keys = KeyNames.of(self.settings.network)
+        self._sessions[side] = Session(opened, keys, self.settings.node, self, has_hubs=self.settings.has_hubs)
+        self._sessions[side].declare(side, f"{self._run}_{self.opened}_{detail}", self._replies, self._list_followed())
 
     async def _pause(self, side: int, patience_s: float = _PAUSE_PATIENCE_S) -> None:
         session = self._sessions.pop(side)

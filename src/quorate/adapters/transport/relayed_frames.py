@@ -2,6 +2,9 @@
 
 Every member can declare any token here, so a token only says where to try. A peer counts as reachable when it has
 granted a key, and no longer when it stops acknowledging. Its grant also says whether it is a hub, and where.
+
+Keys outlast connections. A peer that returns or is silent is pinged under its key, because new keys would add to the
+congestion that may have silenced it.
 """
 
 from __future__ import annotations
@@ -13,12 +16,15 @@ import time
 from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 
-from quorate.adapters.transport.key_names import PAUSE, Channel
+from quorate.adapters.transport.key_names import PAUSE, TAKES_PIECES, Channel
 from quorate.adapters.transport.mesh_base import Above, Routes
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.paced_stream import PIECE_BYTES, PacedStream
 from quorate.adapters.transport.reachability import RETURN_S
+from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
 from quorate.adapters.transport.send_queue import Lane
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.crypto.digests import blob_digest
@@ -33,6 +39,8 @@ _LINGER_S = 1.0
 """The tokens behind a hub that died may vanish before the hub's own."""
 ASK_AGAIN_S_MIN, ASK_AGAIN_S_MAX = 0.3, 4.0
 SUSPECT_S = 2.0
+PINGS = 6
+"""So many pings, in about 12 s, must stay unanswered before a peer is asked for a new key."""
 FRESH_KEY_S = 10.0
 """A key is not replaced for so long merely because its peer asks, or the two would ask each other for ever."""
 _ASKS_A_TICK = 32
@@ -86,7 +94,12 @@ class _Peer:
     ask_at: float = inf
     ask_again_s: float = ASK_AGAIN_S_MIN
     last_ask: bytes = b""
+    pings: int | None = None
+    """While its key is being tried: the number of pings so far."""
+    unsent_grant: bytes = b""
+    """It waits for the peer's first token."""
     granted_at: float = -inf
+    proved_at: float = -inf
     tokens: dict[_Way, set[str]] = field(default_factory=dict)
 
 
@@ -103,6 +116,18 @@ class RelayedRoutes(Routes):
         self._early: OrderedDict[NodeId, None] = OrderedDict()
         """The latest names that had a token while they were no members."""
         self._asks_left = _ASKS_A_TICK
+
+    def make_stream(self, peer: NodeId, channel: Channel) -> Stream:
+        return PacedStream(os.urandom(NAME_BYTES), partial(self.put, peer, channel), partial(self._piece_bytes, peer))
+
+    def _piece_bytes(self, node: NodeId) -> int:
+        peer = self._peers.get(node)
+        if peer is None or not peer.run:
+            return 0
+        return PIECE_BYTES if peer.run.endswith(TAKES_PIECES) else KEPT_BYTES_MAX
+
+    def _is_in_use(self, node: NodeId) -> bool:
+        return True
 
     def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
         if peer in self._peers and self._peers[peer].run:
@@ -123,7 +148,10 @@ class RelayedRoutes(Routes):
             return None
         if peer.way is None or peer.way not in peer.tokens:
             peer.way = secrets.choice(list(peer.tokens))
-        return peer.way[0].lane(node, peer.way[1], channel)
+        session, side = peer.way
+        # The peer may have gone back to an earlier release, so its tokens decide, and not its last grant.
+        is_recent = all(word.partition("_")[0].endswith(TAKES_PIECES) for word in peer.tokens[peer.way])
+        return session.lane(node, side, channel, attaches_sender=is_recent)
 
     def frame(self, sender: NodeId, channel: Channel, payload: bytes) -> None:
         if not self.admits(sender):
@@ -135,51 +163,84 @@ class RelayedRoutes(Routes):
             elif payload[:1] == GRANT:
                 self._granted(sender, self._keys.accept(sender, payload))
             else:
-                self._above.frame(sender, channel, self._keys.open(sender, channel, payload))
+                self._receive(sender, channel, self._keys.open(sender, channel, payload))
         except QuorateError:
             self.refused += 1
 
+    def _receive(self, node: NodeId, channel: Channel, frame: bytes) -> None:
+        """A sealed frame proves that its sender is there, as a grant does."""
+        self.use(node)
+        self._above.frame(node, channel, frame)
+        peer = self._peers.get(node)
+        if peer and peer.pings is not None and peer.tokens:
+            self._prove(node, peer)
+
+    def _prove(self, node: NodeId, peer: _Peer) -> None:
+        peer.pings = None
+        peer.ask_at = inf
+        peer.ask_again_s = ASK_AGAIN_S_MIN
+        peer.proved_at = time.monotonic()
+        if peer.tokens:
+            self.attendance.seen(node, peer.run)
+            self._above.reached(node)
+
+    def _doubt(self, peer: _Peer) -> None:
+        """Begin to ping the peer in the next tick, unless it is being asked for a key that is known to be needed."""
+        if peer.ask_at == inf or peer.pings is not None:
+            peer.pings = 0
+            peer.ask_at = -inf
+            peer.ask_again_s = ASK_AGAIN_S_MIN
+
     def _asked(self, node: NodeId, ask: bytes) -> None:
         grant, note = self._grants.answer(node, ask)
+        self.use(node)
         peer = self._peers.setdefault(node, _Peer())
         if peer.last_ask:
             peer.way = None  # it may ask again because this node's frames do not arrive
         self._carry(node, Channel.MESSAGES, grant)
+        peer.unsent_grant = b"" if peer.tokens else grant
         # The peer rejects this node's key once a second copy of this node has used a newer one. Its own frames still
         # arrive, so this request is the only sign of that.
         # A repeated request is no such sign, or two nodes that lag would keep each other asking.
         is_new = blob_digest(ask) != peer.last_ask
         peer.last_ask = blob_digest(ask)
-        may_be_overtaken = is_new and peer.ask_at == inf and time.monotonic() > peer.granted_at + FRESH_KEY_S
+        is_settled = peer.ask_at == inf or peer.pings is not None
+        may_be_overtaken = is_new and is_settled and time.monotonic() > peer.granted_at + FRESH_KEY_S
         if read_note(note)[0] != peer.run or may_be_overtaken:
             self._want_key(node)
 
     def _granted(self, node: NodeId, note: bytes) -> None:
         peer = self._peers.setdefault(node, _Peer())
         peer.run, address = read_note(note)
-        peer.ask_at = inf
-        peer.ask_again_s = ASK_AGAIN_S_MIN
         peer.granted_at = time.monotonic()
         self._addresses.pop(node, None)
         with contextlib.suppress(InvalidField):  # it is no hub
             self._addresses[node] = parse_endpoint(address, "hub")
-        if peer.tokens:
-            self.attendance.seen(node, peer.run)
-            self._above.reached(node)
+        self._prove(node, peer)
 
     def _want_key(self, node: NodeId) -> None:
         peer = self._peers[node]
-        if peer.ask_at == inf:
+        if peer.ask_at in (inf, -inf) or peer.pings is not None:
+            peer.pings = None
             peer.ask_at = -inf
+            peer.ask_again_s = ASK_AGAIN_S_MIN
             self._ask(node, peer)
         else:
             peer.ask_at = min(peer.ask_at, time.monotonic() + ASK_AGAIN_S_MIN)
 
     def _ask(self, node: NodeId, peer: _Peer) -> None:
-        if self._asks_left and peer.tokens and self.admits(node):
+        """Send the next ping, or a request for a key."""
+        is_ping = peer.pings is not None and peer.pings < PINGS
+        if not (peer.tokens and (is_ping or self._asks_left) and self.admits(node) and self._is_in_use(node)):
+            return
+        peer.way = None
+        peer.ask_at = time.monotonic() + peer.ask_again_s
+        peer.ask_again_s = min(2 * peer.ask_again_s, ASK_AGAIN_S_MAX)
+        if is_ping:
+            peer.pings = (peer.pings or 0) + 1
+            self._above.ping(node)
+        else:
             self._asks_left -= 1
-            peer.way, peer.ask_at = None, time.monotonic() + peer.ask_again_s
-            peer.ask_again_s = min(2 * peer.ask_again_s, ASK_AGAIN_S_MAX)
             self._carry(node, Channel.MESSAGES, self._keys.ask(node))
 
     def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:
@@ -197,8 +258,13 @@ class RelayedRoutes(Routes):
                 self._closed(node, way)
             return
         words.add(word if word in words or len(words) < _WORDS_MAX else _MORE)
-        if not peer.run or word.partition("_")[0] != peer.run or node not in self.attendance:
+        if peer.unsent_grant:
+            self._carry(node, Channel.MESSAGES, peer.unsent_grant)
+            peer.unsent_grant = b""
+        if not peer.run or word.partition("_")[0] != peer.run:
             self._want_key(node)
+        elif node not in self.attendance:
+            self._doubt(peer)
         else:
             self.attendance.seen(node, peer.run)
             self._above.reached(node)
@@ -231,6 +297,7 @@ class RelayedRoutes(Routes):
         for node, peer in self._peers.items():
             if not self.admits(node):
                 peer.run, peer.ask_at = "", -inf
+                peer.pings = None
                 self._grants.forget(node)
 
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
@@ -238,10 +305,12 @@ class RelayedRoutes(Routes):
         self._asks_left = _ASKS_A_TICK
         self._grants.tick()
         for node, peer in list(self._peers.items()):
-            silence_s = min(silent_s.get(node, 0.0), now - peer.granted_at)
+            silence_s = min(silent_s.get(node, 0.0), now - peer.proved_at)
             if silence_s > RETURN_S:
                 self.attendance.forget(node)
-            if peer.ask_at <= now or (silence_s > SUSPECT_S and peer.ask_at == inf):
+            if silence_s > SUSPECT_S and peer.ask_at == inf:
+                self._doubt(peer)
+            if peer.ask_at <= now:
                 self._ask(node, peer)
             if not peer.tokens and node not in self.settings.members:
                 del self._peers[node]

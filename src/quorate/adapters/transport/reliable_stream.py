@@ -10,6 +10,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Callable
+from enum import IntEnum
 
 from quorate.model.units import KIB, MIB
 
@@ -22,18 +23,29 @@ COPY_BYTES_MIN = 16 * KIB
 PROBE_AGAIN_TICKS = 5
 """An unanswered probe is repeated after so many ticks. A node that lags gets probes from all of its peers, and would
 lag further by answering one of each in every tick."""
-_MESSAGE, _PROBE, _ANSWER = range(2, 5)
 _HEAD = struct.Struct(">BQ8sQ8sQ")
 """Kind and number; this end's name and the last number that it has let go; the other end's name and the last number
 that arrived from it."""
+HEAD_BYTES = _HEAD.size
+
+
+class FrameKind(IntEnum):
+    MESSAGE = 2
+    PROBE = 3
+    ANSWER = 4
+    FIRST_PIECE = 5
+    MIDDLE_PIECE = 6
+    LAST_PIECE = 7
 
 
 class Stream:
     """One end. `name` is random, so that the other end notices a new beginning. `put` sends a frame, or loses it."""
 
+    kinds = frozenset({FrameKind.MESSAGE, FrameKind.PROBE, FrameKind.ANSWER})
+
     def __init__(self, name: bytes, put: Callable[[bytes], None]) -> None:
         self._name, self._put = name, put
-        self._kept: deque[bytes] = deque()
+        self._kept: deque[tuple[FrameKind, bytes]] = deque()
         self._let_go = self._sent_at_tick = 0
         self._other, self._arrived = bytes(NAME_BYTES), 0
         self._probes = self._copy_bytes = 0
@@ -44,13 +56,35 @@ class Stream:
         self.silent_ticks = 0
         """For how long messages have waited without any frame from the other end."""
 
+    @property
+    def backlog_bytes(self) -> int:
+        """The size of all that the other end has not acknowledged."""
+        return self.kept_bytes
+
+    @property
+    def held_bytes(self) -> int:
+        """The size of all that this end holds in memory."""
+        return self.kept_bytes
+
     def send(self, message: bytes) -> None:
-        self._kept.append(message)
+        self._transmit(FrameKind.MESSAGE, message)
+
+    def ping(self) -> None:
+        """Make the other end send a frame. No probe has the number 0, so the answer causes no copies."""
+        self._frame(FrameKind.PROBE, 0)
+
+    def discard(self) -> None:
+        """Give up all that this end holds. The next frame tells the other end not to wait for it."""
+        self._release(self._sent)
+        self.silent_ticks = 0
+
+    def _transmit(self, kind: FrameKind, message: bytes) -> None:
+        self._kept.append((kind, message))
         self.kept_bytes += _HEAD.size + len(message)
         self._earn(_HEAD.size + len(message))
         while self.kept_bytes > KEPT_BYTES_MAX:
             self._release(self._let_go + 1)
-        self._frame(_MESSAGE, self._sent, message)
+        self._frame(kind, self._sent, message)
 
     def tick(self) -> None:
         self._ticks_since_probe += 1
@@ -65,11 +99,11 @@ class Stream:
             self._probes += 1
             self._ticks_since_probe = 0
             self._asked = self._asked or (self._probes, self._sent)
-            self._frame(_PROBE, self._probes)
+            self._frame(FrameKind.PROBE, self._probes)
 
     def receive(self, frame: bytes) -> bytes | None:
         """The message in `frame`, if it is the next one. Raises ValueError for bytes that are no frame."""
-        if len(frame) < _HEAD.size or frame[0] not in (_MESSAGE, _PROBE, _ANSWER):
+        if len(frame) < _HEAD.size or frame[0] not in self.kinds:
             raise ValueError("a peer sent bytes that are not a valid frame of the message stream")
         kind, number, other, let_go, name, arrived = _HEAD.unpack_from(frame)
         self._arrived = max(self._arrived, let_go) if other == self._other else let_go
@@ -79,9 +113,9 @@ class Stream:
             before = self.kept_bytes
             self._release(arrived)
             self._earn(before - self.kept_bytes)
-        if kind == _PROBE:
-            self._frame(_ANSWER, number)
-        elif kind == _ANSWER:
+        if kind == FrameKind.PROBE:
+            self._frame(FrameKind.ANSWER, number)
+        elif kind == FrameKind.ANSWER:
             self._answered(number)
         elif number == self._arrived + 1:
             self._arrived = number
@@ -91,14 +125,22 @@ class Stream:
     def _answered(self, probe: int) -> None:
         if self._asked is None or probe < self._asked[0]:
             return
-        lost, self._asked = self._let_go < self._asked[1], None
-        if lost:
-            self._copy_bytes = max(self._copy_bytes, COPY_BYTES_MIN)
-            for number, message in enumerate(self._kept, self._let_go + 1):
-                self._frame(_MESSAGE, number, message)
-                self._copy_bytes = max(0, self._copy_bytes - _HEAD.size - len(message))
-                if not self._copy_bytes:
-                    break
+        has_lost = self._let_go < self._asked[1]
+        self._asked = None
+        self._end_round(has_lost=has_lost)
+
+    def _end_round(self, *, has_lost: bool) -> None:
+        if has_lost:
+            self._send_again(KEPT_BYTES_MAX)
+
+    def _send_again(self, bytes_max: int) -> None:
+        self._copy_bytes = max(self._copy_bytes, COPY_BYTES_MIN)
+        for number, (kind, message) in enumerate(self._kept, self._let_go + 1):
+            self._frame(kind, number, message)
+            self._copy_bytes = max(0, self._copy_bytes - _HEAD.size - len(message))
+            bytes_max -= _HEAD.size + len(message)
+            if not self._copy_bytes or bytes_max <= 0:
+                break
 
     def _earn(self, size_bytes: int) -> None:
         self._copy_bytes = min(self._copy_bytes + COPIES * size_bytes, COPIES * KEPT_BYTES_MAX)
@@ -109,7 +151,7 @@ class Stream:
 
     def _release(self, number: int) -> None:
         while self._kept and self._let_go < number:
-            self.kept_bytes -= _HEAD.size + len(self._kept.popleft())
+            self.kept_bytes -= _HEAD.size + len(self._kept.popleft()[1])
             self._let_go += 1
 
     def _frame(self, kind: int, number: int, body: bytes = b"") -> None:

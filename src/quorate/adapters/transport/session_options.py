@@ -19,6 +19,11 @@ _OVERHEAD_BYTES_MAX = 4096
 _DIAL_MS = 4000
 _PUT_US_MAX = "transport/link/tx/queue/congestion_control/block/wait_before_close"
 """Zenoh closes a link that does not take a whole frame in this time. A range takes seconds on a link with losses."""
+_DROPPING_QUEUES = {
+    "transport/link/tx/queue/size": {"control": 16, "data": 16, "data_low": 16},
+    "transport/link/tx/queue/congestion_control/drop/wait_before_drop": 10_000,
+}
+"""Behind hubs, a frame is dropped if its queue stays full for 10 ms. These are Zenoh's longest queues, of 1 MiB."""
 _OWNED = ["declare_subscriber", "liveliness_token"]
 _WATCHED = ["liveliness_query", "declare_liveliness_subscriber"]
 _ANSWERED = ["declare_queryable", "reply"]
@@ -37,11 +42,11 @@ def hub_options(settings: MeshSettings, learned: Iterable[str] = (), banned: Ite
         "mode": "router",
         "scouting/delay": 0,
         "scouting/gossip/autoconnect": {"router": ["router"]},
-        _PUT_US_MAX: 10_000_000,  # meanwhile the hub takes nothing else from that sender
+        _PUT_US_MAX: 10_000_000,  # only for earlier releases, whose frames a hub may not drop
         "timestamping/enabled": False,
         "access_control": _hub_rules(sorted(node.hex() for node in banned)),
     }
-    return _options(settings, own | _endpoints(settings, learned))
+    return _options(settings, own | _DROPPING_QUEUES | _endpoints(settings, learned))
 
 
 def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
@@ -54,7 +59,7 @@ def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
         "connect/exit_on_failure": True,
         "scouting/gossip/enabled": False,
     }
-    return _options(settings, own)
+    return _options(settings, own | _DROPPING_QUEUES)
 
 
 def _locator(link: LinkKind, address: str) -> str:

@@ -2,7 +2,8 @@
 
 Messages and ranges of blobs travel in a `Stream` for each peer and channel. `Routes` carry its frames, directly or
 through hubs, and prove their sender. While a peer counts as reachable, its messages arrive once and in order, also if a
-session is reopened or a hub dies in between. Only if more than 32 MiB wait for one peer may some be lost.
+session is reopened or a hub dies in between. Some may be lost only if more than 32 MiB wait for one peer, or 256 MiB
+for all.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.limits import MESSAGE_BYTES_MAX, check_message, check_range
 from quorate.adapters.transport.mesh_base import Above, Routes
 from quorate.adapters.transport.mesh_settings import MeshSettings, check_credentials, check_settings
-from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
+from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, Stream
 from quorate.errors import WorldError
 from quorate.model.discovery import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId
@@ -34,6 +35,8 @@ Observer = Callable[[bytes], None]
 """Gets every message that is sent, for tests. A message has `LETTER` before it."""
 LETTER = b"\x01"
 
+HELD_BYTES_MAX = 8 * KEPT_BYTES_MAX
+"""If all streams together hold more, the fullest are emptied."""
 _TICK_S = 0.2
 _ABSENT_TICKS_MAX = 15
 """A peer's first message may come before the peer counts as reachable. The answer waits this long for that."""
@@ -110,6 +113,12 @@ class ZenohTransport:
     def peers(self) -> frozenset[NodeId]:
         return self._post.routes.attendance.present() if self._post else frozenset()
 
+    def follow(self, peer: NodeId) -> bool:
+        if self._post is None:
+            return False
+        self._post.routes.use(peer)
+        return self._post.routes.is_awaited(peer)
+
     def has_second_copy(self) -> bool:
         return self._post is not None and self._post.routes.second_copy.is_detected
 
@@ -165,7 +174,7 @@ class _Post:
         self._inbox = inbox
         self._blobs = blobs
         self._observer = observer
-        self.routes = _routes(settings, Above(self._receive, self._reached, lambda: inbox.waiting_bytes))
+        self.routes = _routes(settings, Above(self._receive, self._reached, lambda: inbox.waiting_bytes, self._ping))
         self._ranges = Ranges(blobs, partial(self.send, Channel.BLOBS))
         self._streams: dict[NodeId, list[Stream]] = {}
         self._absent_ticks: dict[NodeId, int] = {}
@@ -177,9 +186,10 @@ class _Post:
         self.routes.spawn(self.routes.keep_addresses())
 
     def send(self, channel: Channel, peer: NodeId, message: bytes) -> None:
+        self.routes.use(peer)
         if peer == self._node:
             self._inbox.post(peer, message)
-        elif peer in self._streams or peer in self.routes.attendance:
+        elif peer in self._streams or not self._is_absent(peer):
             if self._observer or self._wire_log:
                 self._observe(LETTER + message if channel is Channel.MESSAGES else message)
             self._stream(peer, channel).send(message)
@@ -187,6 +197,7 @@ class _Post:
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
         if peer == self._node:
             return await self._blobs(peer, digest, offset, size)
+        self.routes.use(peer)
         if self._is_gone(peer):
             raise WorldError("no such peer is connected", field="peer", fix="try again or ask another peer")
         return await self._ranges.fetch(peer, digest, offset, size)
@@ -197,13 +208,14 @@ class _Post:
 
     def _is_gone(self, peer: NodeId) -> bool:
         has_just_written = peer in self._streams and self._absent_ticks.get(peer, 0) < 2
-        return peer not in self.routes.attendance and not has_just_written
+        return self._is_absent(peer) and not has_just_written
+
+    def _is_absent(self, peer: NodeId) -> bool:
+        return peer not in self.routes.attendance and not self.routes.is_awaited(peer)
 
     def _stream(self, peer: NodeId, channel: Channel) -> Stream:
         if peer not in self._streams:
-            self._streams[peer] = [
-                Stream(os.urandom(NAME_BYTES), partial(self.routes.put, peer, one)) for one in Channel
-            ]
+            self._streams[peer] = [self.routes.make_stream(peer, one) for one in Channel]
         return self._streams[peer][channel]
 
     def _receive(self, sender: NodeId, channel: Channel, frame: bytes) -> None:
@@ -214,7 +226,7 @@ class _Post:
             if message is None:
                 return
             if channel is Channel.BLOBS:
-                self._ranges.receive(sender, message, congested=stream.kept_bytes > KEPT_BYTES_MAX // 2)
+                self._ranges.receive(sender, message, congested=stream.backlog_bytes > KEPT_BYTES_MAX // 2)
             elif len(message) > MESSAGE_BYTES_MAX:
                 self.routes.refused += 1
             elif channel is Channel.PARTIES:
@@ -224,6 +236,18 @@ class _Post:
         except ValueError:
             self.routes.refused += 1
 
+    def _ping(self, peer: NodeId) -> None:
+        self._stream(peer, Channel.MESSAGES).ping()
+
+    def _bound_memory(self) -> None:
+        """Empty the fullest streams. Their other ends take that for the loss of some messages."""
+        streams = [stream for streams in self._streams.values() for stream in streams if stream.held_bytes]
+        excess_bytes = sum(stream.held_bytes for stream in streams) - HELD_BYTES_MAX
+        while excess_bytes > 0:
+            fullest = max(streams, key=lambda stream: stream.held_bytes)
+            excess_bytes -= fullest.held_bytes
+            fullest.discard()
+
     def _reached(self, peer: NodeId) -> None:
         for stream in self._streams.get(peer, ()):
             stream.probe()
@@ -231,13 +255,14 @@ class _Post:
     async def _ticks(self) -> None:
         while True:
             await asyncio.sleep(_TICK_S)
-            absent = (peer for peer in self._streams if peer not in self.routes.attendance)
+            absent = (peer for peer in self._streams if self._is_absent(peer))
             self._absent_ticks = {peer: self._absent_ticks.get(peer, 0) + 1 for peer in absent}
             for peer, streams in list(self._streams.items()):
                 for stream in streams:
                     stream.tick()
                 if self._absent_ticks.get(peer, 0) > _ABSENT_TICKS_MAX:
                     del self._streams[peer]
+            self._bound_memory()
             self._ranges.give_up(self._is_gone)
             self.routes.second_copy.tick()
             self.routes.tick(

@@ -14,7 +14,7 @@ import re
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any, NamedTuple, Protocol, TypeVar
@@ -23,6 +23,7 @@ import zenoh
 
 from quorate.adapters.transport.key_names import Channel, KeyNames, node_named
 from quorate.adapters.transport.limits import INBOX_BYTES_MAX
+from quorate.adapters.transport.paced_stream import PIECE_BYTES
 from quorate.adapters.transport.send_queue import Lane
 from quorate.adapters.transport.zenoh_sockets import cut_links, disable_linger
 from quorate.crypto.wrapping import WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
@@ -34,6 +35,10 @@ from quorate.ports import ReplyHandler
 
 _READ_AHEAD_FRAMES = 64
 _SENDER_THREADS = 4
+_LINKS_VALID_S = 3.0
+"""Zenoh reports each change of its links, but that of a dead one only after flushing it."""
+_DROPPED_BYTES_MAX = PIECE_BYTES + 1024
+"""Only an earlier release gets longer frames. They would never pass a slow link if they could be dropped."""
 _FULL_PAUSE_S = 0.005
 _LAST_WORD_S = 0.03
 _LATE_POLL_S = 0.1
@@ -122,14 +127,20 @@ class _Connection(NamedTuple):
 class Session:
     """Its methods run on the event loop unless their docstring names another thread."""
 
-    def __init__(self, session: zenoh.Session, keys: KeyNames, node: NodeId, listener: Listener) -> None:
+    def __init__(
+        self, session: zenoh.Session, keys: KeyNames, node: NodeId, listener: Listener, *, has_hubs: bool
+    ) -> None:
+        self._has_hubs = has_hubs
         self._session = session
         self._keys = keys
         self._node = node
         self._listener = listener
         self._bridge = Bridge(asyncio.get_running_loop())
         self._senders = [ThreadPoolExecutor(_SENDER_THREADS, "zenoh-send") for _ in Channel]
-        self._lanes: dict[tuple[NodeId, int, Channel], Lane] = {}
+        self._lanes: dict[tuple[NodeId, int, Channel, bool], Lane] = {}
+        self._followed: set[NodeId | None] = set()
+        self._links: dict[NodeId, str] = {}
+        self._links_valid_until = 0.0
         self._readers: list[threading.Thread] = []
         self._declared: list[Any] = []
         self._read_bytes, self._received_bytes = [0 for _ in Channel], [0 for _ in Channel]
@@ -145,7 +156,7 @@ class Session:
         self._finding = ThreadPoolExecutor(1, "zenoh-find")
         """Declares and asks, because both may block."""
 
-    def declare(self, side: int, word: str, replies: Mapping[str, bytes]) -> None:
+    def declare(self, side: int, word: str, replies: Mapping[str, bytes], followed: Sequence[NodeId | None]) -> None:
         """Opens the inboxes of `side`. The token `word` comes last, so that they work when others see it."""
         self._replies = replies
         self._declare_topics()
@@ -159,12 +170,24 @@ class Session:
             reader.start()
             self._declared.append(frames)
             self._readers.append(reader)
+        on_link: Any = zenoh.handlers.Callback(lambda event: self._bridge.post(self._doubt_links), indirect=False)
+        self._declared.append(self._session.info.declare_link_events_listener(on_link))
+        for node in followed:
+            self.follow(node)
+        self._say(word)
+
+    def follow(self, node: NodeId | None) -> None:
+        """Hear the tokens of one node, or of all nodes, until the session ends."""
+        if node not in self._followed and not self._closing:
+            self._followed.add(node)
+            self._finding.submit(self._follow, node)
+
+    def _follow(self, node: NodeId | None) -> None:
         # By default, Zenoh would start a Python thread for the callback.
         on_token: Any = zenoh.handlers.Callback(self._on_token, indirect=False)
-        self._declared.append(
-            self._session.liveliness().declare_subscriber(self._keys.all_up(), on_token, history=True)
-        )
-        self._say(word)
+        with contextlib.suppress(zenoh.ZError):  # the session is closed
+            tokens = self._session.liveliness().declare_subscriber(self._keys.all_up(node), on_token, history=True)
+            self._declared.append(tokens)
 
     def _say(self, word: str) -> None:
         self._declared.append(self._session.liveliness().declare_token(self._keys.up(self._node, word)))
@@ -239,12 +262,19 @@ class Session:
     async def links(self) -> dict[NodeId, str]:
         """The nodes at the other ends of the connections, by their certificates, with their addresses."""
         async with self._tracking:  # an older list that arrived last would make new connections look lost
+            if time.monotonic() < self._links_valid_until:
+                return self._links
+            self._links_valid_until = time.monotonic() + _LINKS_VALID_S
             links = await _in_thread(self._session.info.links)
             await self._track(
                 {_Connection((one.auth_identifier or "", str(one.zid)), (one.src, one.dst)) for one in links}
             )
-        named = ((node_named(link.auth_identifier or ""), link.dst.partition("/")[2]) for link in links)
-        return {node: address for node, address in named if node is not None}
+            named = ((node_named(link.auth_identifier or ""), link.dst.partition("/")[2]) for link in links)
+            self._links = {node: address for node, address in named if node is not None}
+            return self._links
+
+    def _doubt_links(self) -> None:
+        self._links_valid_until = 0.0
 
     async def _track(self, connections: set[_Connection]) -> None:
         """Record and cut the connections that Zenoh has given up, and prepare the sockets of new ones."""
@@ -264,17 +294,25 @@ class Session:
         Zenoh then repeats no declaration, although the peer may have dropped them all (eclipse-zenoh/zenoh#2806)."""
         return any(name == node.hex() for name, _ in self._interrupted)
 
-    def lane(self, peer: NodeId, side: int, channel: Channel) -> Lane:
-        lane = self._lanes.get((peer, side, channel))
+    def lane(self, peer: NodeId, side: int, channel: Channel, *, attaches_sender: bool = False) -> Lane:
+        """Return the queue for frames to one inbox of the peer.
+
+        Zenoh keeps a route only for a declared key, and compares any other key with those of all members. So with
+        `attaches_sender`, a frame goes to the very key that the peer has subscribed to.
+        """
+        lane = self._lanes.get((peer, side, channel, attaches_sender))
         if lane is None:
-            key = zenoh.KeyExpr(self._keys.inbox(peer, side, channel, self._node))
+            key = zenoh.KeyExpr(self._keys.inbox(peer, side, channel, None if attaches_sender else self._node))
+            sender = self._node if attaches_sender else None
             priority = zenoh.Priority.DATA if channel is Channel.MESSAGES else zenoh.Priority.DATA_LOW
 
             def put(payload: bytes) -> None:
+                may_drop = self._has_hubs and len(payload) <= _DROPPED_BYTES_MAX
+                control = zenoh.CongestionControl.DROP if may_drop else zenoh.CongestionControl.BLOCK
                 with contextlib.suppress(zenoh.ZError):
-                    self._session.put(key, payload, congestion_control=zenoh.CongestionControl.BLOCK, priority=priority)
+                    self._session.put(key, payload, congestion_control=control, priority=priority, attachment=sender)
 
-            lane = self._lanes[peer, side, channel] = Lane(put, self._senders[channel].submit)
+            lane = self._lanes[peer, side, channel, attaches_sender] = Lane(put, self._senders[channel].submit)
         return lane
 
     def _read(self, channel: Channel, frames: zenoh.Handler[zenoh.Sample]) -> None:
@@ -283,22 +321,30 @@ class Session:
             while True:
                 sample: zenoh.Sample | None = frames.recv()
                 while sample is not None:
-                    self._hand_over(channel, str(sample.key_expr), sample.payload.to_bytes())
+                    self._hand_over(channel, self._name_sender(sample), sample.payload.to_bytes())
                     sample = frames.try_recv()
 
-    def _hand_over(self, channel: Channel, key: str, payload: bytes) -> None:
+    def _name_sender(self, sample: zenoh.Sample) -> str:
+        """Without hubs, access rules vouch for the name in the key. Behind hubs, only the seal proves any name."""
+        if self._has_hubs and (attachment := sample.attachment) is not None:
+            return attachment.to_bytes().hex() if len(attachment) == len(self._node) else ""
+        return str(sample.key_expr).rpartition("/")[2]
+
+    def _hand_over(self, channel: Channel, name: str, payload: bytes) -> None:
+        if self._has_hubs and self._is_full(channel):
+            return  # the sender repeats it, whereas a pause would stop a hub from forwarding
         self._read_bytes[channel] += len(payload)
-        self._bridge.post(self._receive, channel, key, payload)
-        while self._is_full(channel) and not self._closing:
+        self._bridge.post(self._receive, channel, name, payload)
+        while not self._has_hubs and self._is_full(channel) and not self._closing:
             time.sleep(_FULL_PAUSE_S)
 
     def _is_full(self, channel: Channel) -> bool:
         waiting = self._listener.waiting_bytes() if channel is Channel.MESSAGES else 0
         return self._read_bytes[channel] - self._received_bytes[channel] + waiting > INBOX_BYTES_MAX
 
-    def _receive(self, channel: Channel, key: str, payload: bytes) -> None:
+    def _receive(self, channel: Channel, name: str, payload: bytes) -> None:
         self._received_bytes[channel] += len(payload)
-        sender = node_named(key.rpartition("/")[2])
+        sender = node_named(name)
         if sender == self._node:
             self._listener.receive_own_frame(payload)
         elif sender is not None:

@@ -67,6 +67,7 @@ async def revoke_invitation(handler: AuthorityRole, caller: Caller, request: Inv
 @EVERY_NODE.endpoint("GET", "/v1/members", Scope.SIGNED_IN)
 async def members(handler: Node, caller: Caller, request: None) -> list[MemberView]:
     """Lists the members that this node knows, including removed ones."""
+    await handler.contacts.look_for(handler.members.ids)
     reached, states = handler.peers(), dict[bytes, MemberState]()
     for peer in handler.members.ids:
         if (service := handler.presence.service_of(peer)) == "left" or peer in reached:

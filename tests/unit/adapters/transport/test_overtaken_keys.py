@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from tests.world.genesis import identity_of
 
-from quorate.adapters.transport import direct_seals, relayed_frames
+from quorate.adapters.transport import direct_seals, hubs, relayed_frames
 from quorate.adapters.transport.hubs import SpokeRoutes
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.mesh_base import Above
@@ -86,7 +86,32 @@ def test_a_node_behind_a_hub_replaces_such_a_key_too(monkeypatch: pytest.MonkeyP
     assert server.reaches(member)
     assert copy.reaches(member)
     assert not server.reaches(member)
-    clock.monotonic = lambda: relayed_frames.FRESH_KEY_S + 1
-    member.tick({member.peer: relayed_frames.SUSPECT_S + 1})
+    for attempt in range(relayed_frames.PINGS + 1):
+        assert not member.sent, "it tries its key first"
+        clock.monotonic = lambda attempt=attempt: relayed_frames.FRESH_KEY_S + 1 + 5 * attempt
+        member.tick({member.peer: relayed_frames.SUSPECT_S + 1})
     assert server.reaches(member)
     assert member.reaches(server)
+
+
+def test_a_peer_that_returns_keeps_its_key_but_a_token_alone_does_not_bring_it_back() -> None:
+    member, server = Spoke("p00"), Spoke("sequencer")
+    assert server.reaches(member)
+    member.attendance.forget(member.peer)
+    member.token(None, member.peer, f"{server._run}_2_0", is_up=True)
+    member.tick({})
+    assert (member.peer in member.attendance, member.sent) == (False, [])
+    assert server.reaches(member)
+    assert member.peer in member.attendance
+
+
+def test_an_unused_peer_is_not_followed_by_a_new_session(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(hubs, "time", clock)
+    monkeypatch.setattr(hubs, "FOLLOW_ALL_MAX", 1)
+    member = Spoke("p00")
+    assert not member.sent
+    member.use(member.peer)
+    assert member.peer in member._list_followed()
+    clock.monotonic = lambda: hubs.IN_USE_S + 1
+    assert member._list_followed() == [member.settings.node]

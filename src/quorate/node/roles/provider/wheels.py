@@ -50,6 +50,7 @@ async def borrow_package(
     """Write a package to `target` that a peer other than `but` lends. Return whether one has sent it.
 
     Only some peers are asked, and those in `first` are among them."""
+    await node.contacts.look_for_lenders(first)
     others = (peer for peer in node.peers() if peer not in (but, node.node_id))
     peers = sorted(others, key=lambda peer: (peer not in first, peer))[:PEERS_ASKED_MAX]
     with target.open("wb") as file:

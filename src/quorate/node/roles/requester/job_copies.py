@@ -231,6 +231,7 @@ class JobCopies:
             node.put(lambda turn: turn.save(*_WANTED, until_ms.to_bytes(8)))
         asked = {node.node_id}
         while now_ms() < until_ms:
+            await node.contacts.look_for(node.members.ids - asked)
             for peer in sorted(node.peers() - asked) if self.is_in_force else ():
                 if (member := node.members.get(peer)) and member.role not in ("sequencer", "validator"):
                     asked.add(peer)

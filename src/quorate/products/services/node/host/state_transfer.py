@@ -126,7 +126,7 @@ class StateTransfer:
         self._node.disk.require_room()
 
         def list_sources() -> list[NodeId]:
-            return [one for one in self._record().members if one != self._node.node_id and one in self._node.peers()]
+            return self._node.contacts.list_reachable(self._record().members)
 
         await self.store_body(body, await self._node.part(BodyTransfer).fetch(body, list_sources, self.ask_chunks))
 
@@ -179,7 +179,7 @@ class StateTransfer:
     async def _from_anyone(self, work: Callable[[NodeId], Awaitable[T]]) -> T:
         """The members take turns, so that a slow one does not set the pace."""
         members = dict.fromkeys((*self._record().members, *((self.former,) if self.former else ())))
-        others = [one for one in members if one != self._node.node_id and one in self._node.peers()]
+        others = self._node.contacts.list_reachable(members)
         for _ in others:
             self._asked += 1
             with suppress(*NOT_THERE):

@@ -1,0 +1,134 @@
+"""Keeps a backlog at its sender, so that no hub has to wait for a slow or sleeping receiver.
+
+A message travels in pieces that a hub may drop, and only a *window* of bytes is unacknowledged at any time. The window
+doubles while the peer takes it quickly. After a delay or a loss it is halved, and then grows by one piece at a time.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+
+from quorate.adapters.transport.limits import MESSAGE_BYTES_MAX
+from quorate.adapters.transport.reliable_stream import HEAD_BYTES, KEPT_BYTES_MAX, FrameKind, Stream
+from quorate.model.units import KIB, MIB
+
+PIECE_BYTES = 60 * KIB
+"""With its headers, a piece fits into one batch of Zenoh, so no hub waits in the middle of it."""
+FIRST_WINDOW_BYTES = 2 * PIECE_BYTES
+WINDOW_BYTES_MAX = 2 * MIB
+_QUICK_TICKS = 2
+_SLOW_TICKS = 6
+_IDLE_TICKS = 10
+"""After so long without traffic, nothing is known about the peer's line any more."""
+
+
+class PacedStream(Stream):
+    """`piece_bytes` returns the largest piece that the peer accepts, or 0 while nothing can be sent to it."""
+
+    kinds = frozenset(FrameKind)
+
+    def __init__(self, name: bytes, put: Callable[[bytes], None], piece_bytes: Callable[[], int]) -> None:
+        super().__init__(name, put)
+        self._piece_bytes = piece_bytes
+        self._window_bytes = FIRST_WINDOW_BYTES
+        self._is_near_limit = False
+        self._waiting: deque[bytes] = deque()
+        self._waiting_bytes = 0
+        self._offset = 0
+        """So much of the first waiting message has been sent."""
+        self._unanswered_ticks = 0
+        self._idle_ticks = 0
+        self._partial = bytearray()
+        self._next_piece: tuple[bytes, int] | None = None
+        """The sender's name and the number of the frame that continues the partial message."""
+
+    @property
+    def backlog_bytes(self) -> int:
+        return self.kept_bytes + self._waiting_bytes - self._offset
+
+    @property
+    def held_bytes(self) -> int:
+        return self.backlog_bytes + len(self._partial)
+
+    def send(self, message: bytes) -> None:
+        # The margin is for the headers of pieces, so that no piece is ever given up to make room.
+        if self.backlog_bytes + len(message) <= KEPT_BYTES_MAX - PIECE_BYTES:
+            self._waiting.append(message)
+            self._waiting_bytes += HEAD_BYTES + len(message)
+        self._fill_window()
+
+    def discard(self) -> None:
+        super().discard()
+        self._waiting.clear()
+        self._waiting_bytes = 0
+        self._offset = 0
+        self._forget_partial()
+
+    def _forget_partial(self) -> None:
+        self._partial = bytearray()
+        self._next_piece = None
+
+    def tick(self) -> None:
+        self._unanswered_ticks += self._asked is not None
+        self._idle_ticks += 1
+        if self._idle_ticks == _IDLE_TICKS:
+            self._window_bytes = min(self._window_bytes, FIRST_WINDOW_BYTES)
+            self._is_near_limit = False
+        super().tick()
+
+    def probe(self) -> None:
+        super().probe()
+        self._fill_window()
+
+    def receive(self, frame: bytes) -> bytes | None:
+        kept_bytes = self.kept_bytes
+        silent_ticks = self.silent_ticks
+        body = super().receive(frame)
+        kind = frame[0]
+        if self.kept_bytes == kept_bytes and kind != FrameKind.ANSWER:
+            self.silent_ticks = silent_ticks  # each direction has its own path, and only this one may be broken
+        self._fill_window()
+        return body if body is None or kind == FrameKind.MESSAGE else self._join(kind, body)
+
+    def _fill_window(self) -> None:
+        while self._waiting and self.kept_bytes < self._window_bytes and (size := self._piece_bytes()):
+            message = self._waiting[0]
+            start = self._offset
+            if start + size < len(message):
+                kind = FrameKind.MIDDLE_PIECE if start else FrameKind.FIRST_PIECE
+                self._offset += size
+            else:
+                kind = FrameKind.LAST_PIECE if start else FrameKind.MESSAGE
+                self._offset = 0
+                self._waiting_bytes -= HEAD_BYTES + len(self._waiting.popleft())
+            self._idle_ticks = 0
+            self._transmit(kind, message[start : start + size])
+        if self._waiting and self._asked is None:
+            super().probe()  # its answer opens the window again
+
+    def _end_round(self, *, has_lost: bool) -> None:
+        if has_lost or self._unanswered_ticks > _SLOW_TICKS:
+            self._window_bytes = max(PIECE_BYTES, self._window_bytes // 2)
+            self._is_near_limit = True
+        elif self._waiting and self._unanswered_ticks <= _QUICK_TICKS:
+            growth_bytes = PIECE_BYTES if self._is_near_limit else self._window_bytes
+            self._window_bytes = min(WINDOW_BYTES_MAX, self._window_bytes + growth_bytes)
+        self._unanswered_ticks = 0
+        if has_lost:
+            self._send_again(self._window_bytes)
+
+    def _join(self, kind: int, piece: bytes) -> bytes | None:
+        """Return the message that this piece completes. A piece without its beginning is dropped."""
+        is_first = kind == FrameKind.FIRST_PIECE
+        if is_first or self._next_piece != (self._other, self._arrived) or len(self._partial) > MESSAGE_BYTES_MAX:
+            self._forget_partial()
+            if not is_first:
+                return None
+        self._partial += piece
+        self._next_piece = (self._other, self._arrived + 1)
+        if kind != FrameKind.LAST_PIECE:
+            return None
+        message = bytes(self._partial)
+        self._forget_partial()
+        return message
