@@ -53,6 +53,7 @@ class Host:
         self.name, self.home = name, folder / name
         self.address = self.address6 = ""
         self.python = sys.executable
+        self.environment: dict[str, str] = {}
         first = 'hostname "$0" && mount --bind "$1" /etc/hosts && ip link set lo up && echo up && read'
         command = [*UNSHARE, "bash", "-c", first, name, str(folder / "hosts")]
         self._keeper = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -65,7 +66,7 @@ class Host:
     ) -> subprocess.CompletedProcess[str]:
         """With `sees_all` the command has only the network of the host, and can name other hosts by their `pid`."""
         entered = ["--net"] if sees_all else ["--net", "--uts", "--pid", "--mount", f"--wdns={self.home.parent}"]
-        env = {**os.environ, "QUORATE_HOME": str(self.home)}
+        env = {**os.environ, **self.environment, "QUORATE_HOME": str(self.home)}
         line = ["nsenter", f"--target={self.pid}", *entered, *command]
         return subprocess.run(line, input=given, capture_output=True, text=True, env=env, timeout=timeout_s)
 
