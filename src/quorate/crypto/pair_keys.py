@@ -50,7 +50,7 @@ class PairKeys:
     """The keys of one process. Its `note` is signed with each ask and grant. Bad bytes raise a QuorateError."""
 
     def __init__(self, identity: Identity, network: bytes, note: bytes, draw: RandomBytes) -> None:
-        self._identity, self._network, self._note, self._draw = identity, network, note, draw
+        self._identity, self._network, self.note, self._draw = identity, network, note, draw
         self._secret = draw(KEY_BYTES)
         self._serials = count(1)
         self._asked: dict[NodeId, tuple[SealKey, bytes]] = {}
@@ -119,7 +119,7 @@ class PairKeys:
         return digest("pair key use", self._network, writer, reader)
 
     def _signed(self, kind: bytes, receiver: NodeId, body: bytes) -> bytes:
-        parts = encode(self._identity.bundle), self._note, body
+        parts = encode(self._identity.bundle), self.note, body
         text = _SIZES.pack(kind, *map(len, parts)) + b"".join(parts)
         return text + self._identity.sign(_DOMAIN, self._network, digest(_DOMAIN, receiver, text))
 

@@ -22,6 +22,7 @@ from typing import Any
 
 from quorate.errors import MalformedBytes
 from quorate.execute import frames
+from quorate.execute.idle_group import IDLE_GROUP
 from quorate.model.units import MIB
 
 PYTHON = (sys.executable, "-I", "-B")
@@ -156,12 +157,17 @@ class ChildProcess(Channel):
                 pass_fds=inherited,
                 start_new_session=is_trusted,
             )
+            undo.callback(self.process.wait)
+            undo.callback(self.process.kill)
+            IDLE_GROUP.hold(self.process)
             undo.pop_all()
         super().__init__(ours, frame_bytes_max)
         self._has_group = is_trusted
 
     def kill(self) -> None:
         """Any thread may call it."""
+        if self.process.returncode is None:
+            IDLE_GROUP.release(self.process.pid)
         if self._has_group and self.process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self.process.pid, signal.SIGKILL)

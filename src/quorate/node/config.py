@@ -87,12 +87,16 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """HOST:PORT of the authority's admission endpoint, where certificates are renewed. Invitations name it."""
     desk_listen: str = ""
     """Where the authority opens its admission endpoint, if that differs from `desk`, as behind a forwarded port."""
+    one_port: bool = False
+    """Whether other machines reach this hub through the port of `desk`, and are not told of `listen`."""
     listen_is_chosen: bool = False
-    """Whether a joined node chooses `listen` at each start, by the rules of `deployment/chosen_address.py`."""
+    """Whether a joined node chooses `listen` itself, by the rules of `deployment/chosen_address.py`."""
     region: str = "local"
     device_class: DeviceClass = "Gateway"
     device_profile: str = ""
     """A name from `model/device_profiles.py`, or empty."""
+    yield_to: Literal["all", "desktop"] | msgspec.UnsetType = msgspec.UNSET
+    """Jobs get only the processor time that these programs leave. It is saved only if set, for earlier releases."""
     slots: int = 2
     warm_workers: Annotated[int, msgspec.Meta(ge=1)] = 1
     providers_here: int = 1

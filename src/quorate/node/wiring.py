@@ -33,6 +33,7 @@ from quorate.execute.containers.engine import Containers
 from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
+from quorate.execute.idle_group import IDLE_GROUP
 from quorate.execute.models.selftest import lack_in_turn
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.execute.models.workers import ModelWorker
@@ -71,6 +72,7 @@ from quorate.node.config import (
     load_genesis,
     require_enclave_server,
 )
+from quorate.node.deployment.chosen_address import AddressFollower
 from quorate.node.home import is_local
 from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper
@@ -120,6 +122,11 @@ def build(config: NodeConfig) -> Node:
     if config.hardware_enclave:
         is_mixed = bool(config.sim_enclave or config.ray or config.device_profile)
         require_enclave_server(config.device_class, config.roles, is_mixed=is_mixed)
+    if config.yield_to is not msgspec.UNSET:
+        if config.ray:
+            fix = f"remove ray or yield_to from {config.folder / 'config.json'}"
+            raise ContradictoryOptions("this node cannot schedule jobs that run on Ray", field="yield_to", fix=fix)
+        IDLE_GROUP.prepare(config.yield_to)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     genesis = load_genesis(Path(config.home))
     identity = Identity.from_bytes(read_secret(config.folder / "identity.key"))
@@ -138,10 +145,22 @@ def build(config: NodeConfig) -> Node:
     return node
 
 
+def _makes_copies(config: NodeConfig) -> bool:
+    """A local network has one disk, so its copies of ledger and jobs serve only to measure their cost."""
+    return not is_local(config.home) or os.environ.get("QUORATE_LOCAL_COPIES") == "1"
+
+
+def _choose_announced_address(config: NodeConfig) -> str:
+    """Behind one port, the ledger's process announces a wildcard. Peers then treat it as a hub, but never dial it."""
+    if not config.one_port:
+        return ""
+    return config.desk if "authority" in config.roles else f"0.0.0.0:{parse_endpoint(config.listen, 'listen').port}"
+
+
 def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
     folder, node = config.folder, identity.node_id
     store: Store = SqliteStore(folder / "store.db")
-    if "sequencer" in config.roles and not is_local(config.home):
+    if "sequencer" in config.roles and _makes_copies(config):
         store = JournaledStore(store, os.urandom)
     settings = MeshSettings(
         network=value_digest(genesis),
@@ -155,8 +174,10 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
         members=frozenset({node}),  # the node names the others before it starts the transport
         has_hubs=genesis.hubs,
         hub=config.hub,
+        announced=_choose_announced_address(config),
         addresses_path=folder / "addresses.json",
         wire_log_path=folder / "wire.log" if config.wire_log else None,
+        choose_listen=AddressFollower(config).choose if config.listen_is_chosen else None,
     )
     copies = None
     if config.bucket:
@@ -177,7 +198,7 @@ def _requester(config: NodeConfig, node: Node) -> Requester:
     if config.runs_jobs and "provider" not in config.roles and tiers_of(config.device_class):
         workers = _provider_resources(msgspec.structs.replace(config, sim_enclave=False, hardware_enclave=""), node)
     role = Requester(node, node.part(CONTRACT_PLUGIN), config.device_class, Path(config.home), config.region, workers)
-    role.copies.is_enabled = not is_local(config.home)
+    role.copies.is_enabled = _makes_copies(config)
     node.package_sources.append(WheelRelay(role, NativeStore().files).read_range)
     return role
 
@@ -220,6 +241,7 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
             logging.getLogger("quorate.node").error("containers are not offered: %s", containers.lack)
         if governor is not None:
             governor.begin()
+        IDLE_GROUP.begin()
         shown = (*offer.capabilities, *containers.capabilities, *(() if lack else (RUNS_MODELS,)))
         return msgspec.structs.replace(
             offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
@@ -294,6 +316,8 @@ def _authority(config: NodeConfig, node: Node) -> AuthorityRole:
     connect = tuple(
         str(one._replace(host=desk.host) if one.is_wildcard or config.desk_listen else one) for one in known
     )
+    if config.one_port:
+        connect = (str(desk),)
     return AuthorityRole(node, Office(certifier, str(desk), connect, partial(check_room, hubs=node.genesis.hubs)))
 
 

@@ -2,14 +2,15 @@
 
 Under protocol 9 only Zenoh's access rules do, which go by the name in a certificate.
 
-The session is opened again when members or certificate change. A node also remembers where its peers listen. Zenoh
-dials a peer that it knows from gossip only once, so a link that broke would otherwise stay broken.
+The session is opened again when members, certificate or address change, and after sleep. A node also remembers where
+its peers listen. Zenoh dials a peer that it knows from gossip only once, so a broken link would otherwise stay broken.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import logging
 import time
 from collections.abc import Mapping
@@ -37,7 +38,12 @@ MEET_S = 30.0
 """If a new member is not seen in this time, the one dial may have failed. One more session repeats it."""
 SPLIT_S = 10.0
 """If a peer's tokens have gone and it is connected again for this long without any, the session is opened again."""
+SPLITS_MAX = 4
+"""So many splits with one member are repaired within `REDIAL_S`. Each outage of a laptop can cause one."""
 _SPLIT_POLL_S = 2.0
+_MACHINE_POLL_S = 2.0
+_SLEEP_S_MIN = 5.0
+"""No peer gives up its links during a shorter sleep."""
 
 
 class DirectRoutes(Routes):
@@ -51,11 +57,14 @@ class DirectRoutes(Routes):
         self._dialled: set[str] = set()
         self._missed_at: dict[NodeId, float] = {}
         self._redial_at: dict[NodeId, float] = {}
+        self._repaired_at: dict[NodeId, list[float]] = {}
         self._awaited: dict[NodeId, float] = {}
         self._stale, self._vague = asyncio.Event(), asyncio.Event()
 
     async def start(self) -> None:
+        await self._follow_address()
         await self._open(0, self._options(), self.settings.listen.lower())
+        self.spawn(self._watch_machine())
         self.spawn(self._keep_fresh())
         self.spawn(self._locate())
         self.spawn(self._repair_splits())
@@ -110,6 +119,8 @@ class DirectRoutes(Routes):
     def _announced(self, node: NodeId, run: str, address: str) -> None:
         if self._seals.has_key(node, run):
             self._seen(node, *self._seals.notes[node])
+            if address != self._seals.notes[node][1].lower():
+                self._seals.want_key(node)  # it has moved, but only a signed address counts
         elif self._seals.are_required:
             self._seals.want_key(node)
         else:
@@ -156,6 +167,33 @@ class DirectRoutes(Routes):
                 self._redial_at[node] = now + REDIAL_S
                 self.renew()
 
+    async def _watch_machine(self) -> None:
+        """Open the session again at a new address, and after sleep.
+
+        The monotonic clock stands still during sleep, so Zenoh would trust links that all peers have given up."""
+        offset_s = time.time() - time.monotonic()
+        while True:
+            await asyncio.sleep(_MACHINE_POLL_S)
+            await self._follow_address()
+            before_s, offset_s = offset_s, time.time() - time.monotonic()
+            if offset_s - before_s > _SLEEP_S_MIN:
+                _LOG.info("this machine has slept or its clock was set, so the node connects again")
+                self.renew()
+
+    async def _follow_address(self) -> None:
+        if self.settings.choose_listen is None:
+            return
+        listen = await asyncio.to_thread(self.settings.choose_listen)
+        if listen != self.settings.listen:
+            _LOG.info("this machine's address has changed, so the node listens at %s", listen or "no address")
+            self.settings = dataclasses.replace(self.settings, listen=listen)
+            self._seals.announce(self._run, listen)
+            self.renew()
+
+    async def _open(self, side: int, options: Mapping[str, str], detail: str) -> None:
+        """Announce the present address, which may have changed since the first attempt to reopen."""
+        await super()._open(side, options, self.settings.listen.lower())
+
     def _ended(self, session: Session) -> None:
         for node in self._tokens:
             self.attendance.lost(node)
@@ -183,15 +221,16 @@ class DirectRoutes(Routes):
         linked_since: dict[NodeId, float] = {}
         while True:
             await asyncio.sleep(_SPLIT_POLL_S)
-            is_any_lost = not all(self._tokens.values())
-            links = await self._sessions[0].links() if is_any_lost and self._sessions else {}
+            # Asking also prepares new sockets and cuts dead ones, which would otherwise block threads of Zenoh.
+            links = await self._sessions[0].links() if self._sessions else {}
             now = time.monotonic()
             split = [node for node, words in self._tokens.items() if not words and node in links and self.admits(node)]
             linked_since = {node: linked_since.get(node, now) for node in split}
             for node, since in linked_since.items():
-                if now > since + SPLIT_S and node not in self._redial_at:
+                repairs = [at for at in self._repaired_at.get(node, ()) if now < at + REDIAL_S]
+                if now > since + SPLIT_S and len(repairs) < SPLITS_MAX:
                     _LOG.warning("%s is connected but not announced, so the session is opened again", node.hex()[:8])
-                    self._redial_at[node] = now + REDIAL_S
+                    self._repaired_at[node] = [*repairs, now]
                     self.renew()
 
     async def _locate(self) -> None:

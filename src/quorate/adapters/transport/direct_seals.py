@@ -39,6 +39,10 @@ class DirectSeals:
         self._asking: dict[NodeId, tuple[float, float]] = {}
         """When a peer was last asked, and how long it has to answer."""
 
+    def announce(self, run: str, listen: str) -> None:
+        """Sign this address in all further handshakes."""
+        self._keys.note = f"{run} {listen}".encode()
+
     def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
         if peer in self.notes:
             self._carry(peer, channel, self._keys.seal(peer, channel, frame))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,10 +46,14 @@ class MeshSettings:
     members: frozenset[NodeId] = frozenset()
     has_hubs: bool = False
     hub: bool = False
+    announced: str = ""
+    """The address that a hub tells its peers, if that is not `listen`."""
     addresses_path: Path | None = None
     """Where the node keeps the addresses that it learns."""
     wire_log_path: Path | None = None
     """For tests: every payload is also written to this file, with its length in four bytes before it."""
+    choose_listen: Callable[[], str] | None = None
+    """Returns where a node without hubs should listen now, unless its address is fixed. It may block."""
 
     @property
     def node(self) -> NodeId:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute.engine import OUTPUT_BYTES_MAX
+from quorate.execute.idle_group import IDLE_GROUP
 from quorate.execute.sandbox.command import JailCommand
 from quorate.model.units import MIB
 from quorate.model.workspace import files_bytes
@@ -37,6 +38,8 @@ def delegated_group() -> Path | None:
     """
     if os.environ.get(VARIABLE) != DELEGATED:
         return None
+    if IDLE_GROUP.path is not None:  # a run in a group elsewhere would no longer be idle
+        return prepare_group(IDLE_GROUP.path)
     own = TREE / Path("/proc/self/cgroup").read_text().rpartition("::/")[2].strip()
     return prepare_group(own.parent if own.name == LEAF else own)
 

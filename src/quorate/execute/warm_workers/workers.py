@@ -19,6 +19,7 @@ from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import ChildProcess
 from quorate.execute.cpu_share import cpu_s_of
 from quorate.execute.engine import Execution, Task
+from quorate.execute.idle_group import IDLE_GROUP
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.task_frames import refusal
 from quorate.execute.warm_workers.process import WARM_S, OutOfMemory, WarmWorkerEnded, WarmWorkerSetup
@@ -108,6 +109,8 @@ class WarmWorker(ABC):
     def kill(self) -> None:
         self._is_killed = True
         if self._child is not None:
+            if self.process.poll() is None:
+                IDLE_GROUP.release(self.process.pid)
             self.process.kill()
 
     def end(self) -> None:

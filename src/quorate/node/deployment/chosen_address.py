@@ -8,9 +8,12 @@ import os
 import socket
 from pathlib import Path
 
-from quorate.errors import InvalidField, WorldError
+import msgspec
+
+from quorate.errors import InvalidField, QuorateError, WorldError
+from quorate.files.private import replace_file
 from quorate.model.addresses import NodeAddress, parse_endpoint
-from quorate.node.config import NodeConfig
+from quorate.node.config import NodeConfig, load_config
 from quorate.node.home import default_home_path
 from quorate.node.listen_addresses import LOOPBACK, bound, host_towards, is_loopback, kept_or_free
 
@@ -51,6 +54,33 @@ def choose_address(config: NodeConfig) -> str:
             fix=f"start it when the network or VPN is up, or set listen and listen_is_chosen: false in {path}",
         )
     return _choose_port(config, host, last.port if last else None)
+
+
+class AddressFollower:
+    """Chooses again while a node runs, because a laptop may wake up in another network."""
+
+    def __init__(self, config: NodeConfig) -> None:
+        self._config = config
+
+    def choose(self) -> str:
+        """Return the last address if the machine has it, else one from which a member responds, else an empty one."""
+        last = _parse_last(self._config)
+        if last and _is_own(last.host):
+            return self._config.listen
+        if not (host := _find_working_host(self._config)):
+            return ""
+        try:
+            listen = _choose_port(self._config, host, last.port if last else None)
+        except (OSError, QuorateError):  # this address has gone too
+            return ""
+        self._config = msgspec.structs.replace(self._config, listen=listen)
+        path = self._config.folder / "config.json"
+        # The file is read again to keep its owner's edits. If that fails, only `node status` shows the old address.
+        with contextlib.suppress(QuorateError):
+            if (saved := load_config(path)).listen_is_chosen:
+                encoded = msgspec.json.encode(msgspec.structs.replace(saved, listen=listen))
+                replace_file(path, msgspec.json.format(encoded) + b"\n")
+        return listen
 
 
 def has_fixed_port(config: NodeConfig, host: str) -> bool:

@@ -140,6 +140,10 @@ class OfferPublisher(Asker):
     def _age_ms(self) -> int:
         return self._node.ports.clock.now_ms() - self.offer.issued_ms
 
+    def check_age_soon(self) -> None:
+        """Call this when the ledger is back or the clock has jumped, because the offer may have expired in a sleep."""
+        self._alarm.set(self._node.now())
+
     def _renew_if_old(self, key: bytes, turn: Turn) -> None:
         self._alarm.set(Millis(self._node.now() + LOOK_MS))
         if self._age_ms() > (self.offer.expires_ms - self.offer.issued_ms) // 2 + LOOK_MS:
