@@ -8,6 +8,7 @@ import struct
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 from _measure import (
     BUILD,
@@ -42,13 +43,14 @@ class Network:
 
 
 @contextlib.contextmanager
-def network(providers: int, switches: Switches = AS_BEFORE) -> Iterator[Network]:
+def network(providers: int, switches: Switches = AS_BEFORE, *, copies: bool = False) -> Iterator[Network]:
     """Starts one and, whatever happens, stops it and removes its keys and stores."""
     BUILD.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=BUILD, prefix="n", ignore_cleanup_errors=True) as folder:
         home = Path(folder) / "home"
         try:
-            localnet.up(home, nodes=providers, switches=switches)
+            with patch.dict(os.environ, QUORATE_LOCAL_COPIES=str(int(copies))):
+                localnet.up(home, nodes=providers, switches=switches)
             yield Network(home)
         finally:
             control.down(home, purge=True)

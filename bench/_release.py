@@ -46,7 +46,7 @@ def _running(source: Path, home: Path, providers: int) -> Iterator[Installation]
     compileall.compile_dir(source, quiet=2)  # as an installer does
     installation = Installation(_interpreter(source, home.with_suffix(".venv")), home)
     try:
-        installation.quorate("localnet", "up", "--nodes", str(providers))
+        installation.quorate("localnet", "up", "--nodes", str(providers), QUORATE_LOCAL_COPIES="1")
         yield installation
     finally:
         installation.quorate("localnet", "down", "--purge")

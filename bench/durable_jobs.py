@@ -63,13 +63,13 @@ def main() -> None:
     with workplace() as folder:
         sync_ms = fdatasync_ms(folder / "synced")
         dbos = run_peer(installed(), "dbos_sqlite", DBOS_JOBS, ROUNDS)
-        with network(1) as net, quorate.connect(net.home) as client:
+        with network(1, copies=True) as net, quorate.connect(net.home) as client:
             jobs, elements = alternating(ROUNDS, partial(jobs_per_s, client), partial(elements_per_s, client))
         tasks = ray_tasks_per_s()
     method = (
         f"Public jobs at one provider: each is signed, escrowed, run in a jail and settled, and saved at every step. "
         f"The peers call an empty Python function. Medians of {ROUNDS} batches; a sync of the disk took "
-        f"{sync_ms:.2f} ms."
+        f"{sync_ms:.2f} ms. Ledger and jobs are copied to the provider."
     )
     ray = f"{versioned('Ray')}, not durable"
     figures = [

@@ -36,7 +36,8 @@ CROWD = sized(100_000, 10)
 METHOD = (
     f"From prompt to result, sealed, on four providers; medians of {RUNS} alternating runs, and of {COLD_RUNS} cold "
     f"ones. Cold is `QUORATE_WARM_SECONDS=0`: no warm process. The release is commit {COMMIT}. Both sides take "
-    "the runtime python if it is installed, and else python-small."
+    "the runtime python if it is installed, and else python-small. "
+    "Ledger and jobs are copied to providers, except by releases before 0.6.0."
 )
 
 

@@ -16,15 +16,16 @@ from tests.world.growth import IDLE_S, JOBS, NEWCOMERS, REQUESTERS, Cost, measur
 
 FEW, MANY = sized(1_000, 100), sized(10_000, 200)
 METHOD = (
-    f"{MANY:,} simulated nodes run the production code on virtual time, 20 to 40 ms apart, without Zenoh or copies of "
-    f"the ledger. A tenth of them lie. {REQUESTERS} requesters buy {JOBS} jobs with five votes each, and then "
+    f"{MANY:,} simulated nodes run the production code on virtual time, 20 to 40 ms apart, without Zenoh. "
+    "They keep copies of the ledger and of jobs. "
+    f"A tenth of them lie. {REQUESTERS} requesters buy {JOBS} jobs with five votes each, and then "
     f"{NEWCOMERS} providers join at once. CPU time is that of all nodes and the simulator."
 )
 
 
 def measure(nodes: int) -> dict[tuple[str, str], float]:
     """Return each figure by its name and unit."""
-    costs = measure_phases(nodes)
+    costs = measure_phases(nodes, copies=True)
     gc.collect()
 
     def divide(name: str, cost: Cost, count: int) -> dict[tuple[str, str], float]:

@@ -29,7 +29,8 @@ ALONE = sized(10)
 METHOD = (
     f"Sealed no-op jobs on which three providers vote. Medians of {ROUNDS} alternating rounds, each with {ALONE} jobs "
     f"alone and a batch of {BATCH}. CPU time and commits are those of all processes. The release is commit {COMMIT}. "
-    f"The accelerator is {'on' if accelerator.is_on() else 'off'}."
+    f"The accelerator is {'on' if accelerator.is_on() else 'off'}. "
+    "Ledger and jobs are copied to providers, except by releases before 0.6.0."
 )
 
 

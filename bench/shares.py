@@ -37,7 +37,8 @@ TUNING = {
 }
 METHOD = (
     "From plain arrays to the plain answer, with three parties on this machine. Quorate checks the parties' work, and "
-    f"MPyC (with gmpy2) does not. The best of {RUNS} runs; MPyC starts no further one after {MPYC_REPEATS_S} s."
+    f"MPyC (with gmpy2) does not. The best of {RUNS} runs; MPyC starts no further one after {MPYC_REPEATS_S} s. "
+    "Ledger and jobs are copied to providers."
 )
 
 
@@ -112,7 +113,7 @@ def figures(parties: list[subprocess.Popen[str]]) -> Iterator[Figure]:
 
 
 def main() -> None:
-    with workplace(), network(3) as net, mpyc_parties() as parties:
+    with workplace(), network(3, copies=True) as net, mpyc_parties() as parties:
         os.environ["QUORATE_HOME"] = str(net.home)
         report(METHOD, figures(parties))
 

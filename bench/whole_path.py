@@ -29,7 +29,7 @@ KERNEL_MS = sized(3_000, 50)
 TRIAL_ROUNDS = 30_000_000
 METHOD = (
     "From submission to the opened and paid result, at one provider. The peer has its default settings: no fuel and no "
-    f"jail. Both sides are warm; medians of {PAIRS} alternating runs."
+    f"jail. Both sides are warm; medians of {PAIRS} alternating runs. Ledger and jobs are copied to the provider."
 )
 KERNEL = """(module (memory (export "memory") 16)
   (func (export "run") (result i32) (local $left i32) (local $x i32) (local $at i32) (local $y i64)
@@ -71,7 +71,7 @@ def as_job(client: quorate.Quorate, module: bytes) -> tuple[float, bytes]:
 def main() -> None:
     trial_s, _ = direct(kernel(TRIAL_ROUNDS))
     module = kernel(int(TRIAL_ROUNDS * KERNEL_MS / 1000 / trial_s))
-    with workplace(), network(1) as net, quorate.connect(net.home) as client:
+    with workplace(), network(1, copies=True) as net, quorate.connect(net.home) as client:
         require_equal(as_job(client, module)[1], direct(module)[1])
         ours, theirs = alternating(PAIRS, lambda: as_job(client, module)[0], lambda: direct(module)[0], warm_ups=0)
     report(

@@ -15,6 +15,7 @@ from tests.world.world import Habits, World
 
 from quorate.ledger.reputation import get_score
 from quorate.model.network import SCORE_AT_START
+from quorate.node.roles.requester.job_copies import PAUSE_S
 
 REQUESTERS = 4
 JOBS = 40
@@ -30,7 +31,7 @@ class Cost(NamedTuple):
     cpu_s: float
 
 
-def measure_phases(nodes: int) -> dict[str, Cost]:
+def measure_phases(nodes: int, *, copies: bool = False) -> dict[str, Cost]:
     """Return the costs of `start`, `idle`, `jobs` and `joins` in a world that begins with so many nodes."""
     costs: dict[str, Cost] = {}
     began_s = time.process_time()
@@ -52,13 +53,22 @@ def measure_phases(nodes: int) -> dict[str, Cost]:
             await asyncio.sleep(IDLE_S)
         with phase("jobs"):
             await _run_jobs(world)
+            if copies:
+                await asyncio.sleep(PAUSE_S)  # for the copies of the settlements
         await admit_together(world, 1)  # so that the ledger has heard what each node knows, as in a grown network
         with phase("joins"):
             await admit_together(world, NEWCOMERS)
 
     providers = nodes - REQUESTERS - 1
     with shared_tables():
-        play_crowd(story, providers, nodes=REQUESTERS, weather=DISTANT, members={"wrong_byte": nodes // LIAR_ONE_IN})
+        play_crowd(
+            story,
+            providers,
+            nodes=REQUESTERS,
+            weather=DISTANT,
+            copies=copies,
+            members={"wrong_byte": nodes // LIAR_ONE_IN},
+        )
     return costs
 
 

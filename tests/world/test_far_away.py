@@ -1,4 +1,4 @@
-"""Machines that are far apart, cut off, restarted, or behind NAT. docs/guides/machines/README.md has the table of
+"""Machines that are far apart, cut off, restarted, or behind NAT. docs/adr/networks.md has the table of
 delays."""
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from itertools import combinations
 
 import msgspec
 import pytest
+from tests.world.job_traffic import count_delays
 from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
@@ -53,21 +54,20 @@ def behind_nats(world: World, *names: str) -> None:
 
 @pytest.mark.parametrize(
     ("size", "proof", "delays"),
-    [(3, "quorum of 3", 9), (3, "trust", 8), (40_000, "quorum of 3", 11), (100_000, "quorum of 3", 13)],
+    [(3, "quorum of 3", 15), (3, "trust", 14), (40_000, "quorum of 3", 17), (100_000, "quorum of 3", 19)],
 )
 def test_the_one_way_delays_of_a_private_job(size: int, proof: str, delays: int) -> None:
-    """From submission to payment, with a program that no member has seen. Longer links show how often they count."""
-    took_ms = []
+    """From submission to result and payment, with copies, and with a program that no member has seen."""
+    assert count_delays(size, proof) == (delays - 6, delays)
 
-    async def story(world: World) -> None:
-        now = asyncio.get_running_loop().time
-        began = now()
-        await private_job(world, b"x" * size, proof)
-        took_ms.append(1000 * (now() - began))
 
-    for delay_ms in (50, 150):
-        play(story, weather=dataclasses.replace(FAR, delay_ms_min=delay_ms, delay_ms_max=delay_ms), providers=3)
-    assert round((took_ms[1] - took_ms[0]) / 100) == delays
+def test_strangers_add_one_delay() -> None:
+    assert count_delays(strangers=True) == (10, 16)
+
+
+def test_a_public_job_is_copied_while_its_result_travels() -> None:
+    assert count_delays(private=False) == (9, 14)
+    assert count_delays(private=False, strangers=True) == (10, 14)
 
 
 def test_no_timer_repeats_a_letter_that_is_only_late(monkeypatch: pytest.MonkeyPatch) -> None:

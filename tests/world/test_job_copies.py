@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 from tests.support.data_sets import noise
 from tests.world.computers import Computer
+from tests.world.job_traffic import build_weather
 from tests.world.tenants import join, person
 from tests.world.test_goodbyes import RUNS, state_of, until
 from tests.world.test_restore import restore
@@ -23,6 +24,7 @@ from quorate.model.units import MIB
 from quorate.node.peer_requests import PeerRequests
 from quorate.node.roles.provider import job_copies
 from quorate.node.roles.provider.job_copies import COPY, ROW_BYTES
+from quorate.node.roles.requester.copy_contents import Batch
 from quorate.node.roles.requester.job_copies import PAYMENT_WAIT_MS, JobCopies
 from quorate.ports import Row
 from quorate.receipt.verify import check
@@ -69,7 +71,8 @@ async def check_job(world: World, job: str, result: bytes = b"cba") -> None:
 
 
 @pytest.mark.parametrize("is_paid", [True, False], ids=["paid", "about to be paid"])
-def test_a_job_comes_back_although_the_disk_is_lost_as_it_is_paid(is_paid: bool, monkeypatch) -> None:
+@pytest.mark.parametrize("private", [True, False], ids=["private", "public"])
+def test_a_job_comes_back_although_the_disk_is_lost_as_it_is_paid(is_paid: bool, private: bool, monkeypatch) -> None:
     send = JobCopies._send
 
     async def send_late(*arguments):
@@ -80,14 +83,69 @@ def test_a_job_comes_back_although_the_disk_is_lost_as_it_is_paid(is_paid: bool,
 
     async def story(world: World) -> None:
         backup = world.nodes[0].backup()
-        job = await world.submit(world.draft(b"abc", private=True))
+        job = await world.submit(world.draft(b"abc", private=private))
         while not (world.money.settlements if is_paid else list_holders(world)):
             await asyncio.sleep(0.0001)
         await restore(world, world.nodes[0], backup)
         await asyncio.sleep(30)
         await check_job(world, job)
 
-    assert len(play(story, copies=True, providers=3).money.settlements) == 1
+    money = play(story, copies=True, providers=3, weather=build_weather(20, 20)).money
+    assert len(money.settlements) == 1
+    assert not money.slashed
+
+
+def watch_batches(monkeypatch: pytest.MonkeyPatch) -> list[Batch]:
+    batches = []
+    send = JobCopies._send
+
+    def watch(copies, provider, batch, states):
+        batches.append(batch)
+        return send(copies, provider, batch, states)
+
+    monkeypatch.setattr(JobCopies, "_send", watch)
+    return batches
+
+
+def count_offers(batch: Batch) -> int:
+    return sum(kind == "offer" for kind, _ in batch.rows)
+
+
+@pytest.mark.parametrize("protocol", [12, 13])
+def test_copies_are_trimmed_only_after_the_upgrade(protocol: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    batches = watch_batches(monkeypatch)
+
+    async def story(world: World) -> None:
+        offerless = [row for row in world.nodes[0].backup() if row.kind != "offer"]
+        job = await world.submit(world.draft(b"abc", private=True))
+        await asyncio.sleep(5)
+        shown = len((await world.customers[0].receipt(job)).offers)
+        assert shown < 16
+        expected = [(1, 16), (1, 16)] if protocol == 12 else [(1, shown), (0, 0)]
+        assert [(len(batch.states), count_offers(batch)) for batch in batches] == expected
+        await restore(world, world.nodes[0], offerless)
+        await asyncio.sleep(10)
+        await check_job(world, job)
+
+    play(story, copies=True, providers=16, protocol=protocol)
+
+
+def test_a_receipt_gets_its_offers_from_the_copy_of_another_job(monkeypatch: pytest.MonkeyPatch) -> None:
+    batches = watch_batches(monkeypatch)
+
+    async def story(world: World) -> None:
+        await world.submit(world.draft(b"first"))
+        await asyncio.sleep(5)
+        offerless = [row for row in world.nodes[0].backup() if row.kind != "offer"]
+        job = await world.submit(world.draft(b"abc"))
+        await asyncio.sleep(5)
+        assert list(map(count_offers, batches)) == [3, 0, 0, 0]
+        await later(1.5)  # by then, the providers have other offers
+        await restore(world, world.nodes[0], offerless)
+        await asyncio.sleep(30)
+        await check_job(world, job)
+
+    play(story, copies=True, providers=3, longest_s=3 * DAY_S)
 
 
 @pytest.mark.parametrize("seed", [1, 2])

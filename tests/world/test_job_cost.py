@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from tests.world.disks import SyncedStore
+from tests.world.job_traffic import KEEPERS_READY_S, measure_kib
 from tests.world.weather import Weather
 from tests.world.world import World, play
 
@@ -29,7 +30,7 @@ pytestmark = pytest.mark.slow
 
 
 STEADY = Weather(delay_ms_min=2, delay_ms_max=2, save_ms_min=1, save_ms_max=1, run_ms_min=10, run_ms_max=10)
-COST = {"requests": 3, "signatures": 11, "verifications": 36, "turns": 30, "saves": 23, "messages": 36, "envelopes": 31}
+COST = {"requests": 3, "signatures": 12, "verifications": 36, "turns": 45, "saves": 28, "messages": 48, "envelopes": 43}
 COUNTED = {
     "signatures": (Identity, "sign"),
     "verifications": (batch, "verify"),
@@ -72,16 +73,24 @@ def test_the_cost_of_one_job(monkeypatch: pytest.MonkeyPatch) -> None:
     costs: list[Counter[str]] = []
 
     async def story(world: World) -> None:
+        await asyncio.sleep(KEEPERS_READY_S)
         counts = counted(world, monkeypatch)
         for _ in range(JOBS):
             counts.clear()
             assert (await world.customers[0].run(world.draft(b"count", private=True))).decrypt() == b"tnuoc"
+            job = next(reversed(world.jobs.states.values())).job_id
             await asyncio.sleep(0.02)
+            while world.nodes[0].node.expiry_index.rows.load("job_uncopied", job) is not None:
+                await asyncio.sleep(0.02)
             costs.append(counts.copy())
 
-    play(story, weather=STEADY, providers=3, nodes=1)
+    play(story, weather=STEADY, providers=3, nodes=1, copies=True)
     # The first job also sends its program, and a heartbeat may fall into any other.
     assert {name: min(cost[name] for cost in costs) for name in costs[0]} == COST
+
+
+def test_the_bytes_of_a_job_in_a_batch() -> None:
+    assert measure_kib(nodes=20, jobs=30) <= 220
 
 
 def test_a_result_comes_after_its_save_and_before_its_settlement_is_signed() -> None:

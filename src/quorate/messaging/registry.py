@@ -13,7 +13,7 @@ from quorate.model.agreement import EscrowOpened
 from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
 from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
-from quorate.model.claim import Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
+from quorate.model.claim import Commit, Delivery, DeliveryAck, ForwardOpening, Opening, RoundAbort, RoundClose
 from quorate.model.codec import Value, type_tag, type_tag_in
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
@@ -108,6 +108,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Delivery,
     EnclaveChallenge,
     EngineAnswer,
+    ForwardOpening,
     Goodbye,
     Hello,
     LogPart,

@@ -126,6 +126,15 @@ class Claim(Part, frozen=True):
     opening: Opening
 
 
+class ForwardOpening(Value, frozen=True, tag="forward_opening"):
+    """A member asks the requester's node to pass its opening on to `receiver`, a member of the same round."""
+
+    first_protocol = 13
+
+    agreement: Hash
+    receiver: Node
+
+
 class Delivery(Value, frozen=True, tag="delivery"):
     """The sealed result and log of an agreeing member; plain bytes for a public job. Small ones are included, larger
     ones named by digest."""

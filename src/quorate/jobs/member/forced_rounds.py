@@ -20,7 +20,7 @@ import msgspec
 
 from quorate.jobs.events import TransactionRefused
 from quorate.jobs.member.state import LeaseState, LeaseStep, LeaseTick, decode_round_close
-from quorate.jobs.member.statements import build_cancel_ack, build_own_claim, collect_valid_reveals
+from quorate.jobs.member.statements import build_cancel_ack, build_own_claim, collect_valid_reveals, is_vote_undecided
 from quorate.model.effects import Effect, Post, Send
 from quorate.model.ledger_events import WindowsOpened
 from quorate.model.signed_statements import Signed
@@ -139,6 +139,17 @@ def on_windows_opened(state: LeaseState, event: WindowsOpened, now: Millis) -> L
         close_due_ms=Millis(now + event.reveal_by_ms - event.time_ms + MARGIN_MS),
     )
     return post_commitment_if_closed(state)
+
+
+def on_windows_during_relay(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
+    """React like `on_windows_opened`, but also force a round whose outcome this provider does not know.
+
+    Otherwise a requester could read the votes, forward none, and cancel the job for the attempt fees.
+    """
+    may_win = vote_of(build_own_claim(state).opening) is not None and is_vote_undecided(state)
+    if may_win and event.cause != "force" and state.commit is not None and state.forced not in REVEALING:
+        return _force_round(state, now)
+    return on_windows_opened(state, event, now)
 
 
 def _may_earn_price(state: LeaseState) -> bool:

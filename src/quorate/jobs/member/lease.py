@@ -42,6 +42,7 @@ from quorate.jobs.member.state import (
     Stopped,
     Unopenable,
     Vouchered,
+    WindowsDuringRelay,
     decode_assignment,
     decode_round_close,
 )
@@ -446,6 +447,12 @@ def _on_windows_after_commit(state: LeaseState, event: WindowsOpened, now: Milli
     return state, (*effects, *build_use_report(state))
 
 
+def _on_windows_during_relay(state: LeaseState, event: WindowsDuringRelay, now: Millis) -> LeaseStep:
+    """React like `_on_windows_after_commit`, as a provider from which the requester may have withheld reveals."""
+    state, effects = forced_rounds.on_windows_during_relay(state, event.windows, now)
+    return state, (*effects, *build_use_report(state))
+
+
 def _on_windows_when_done(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
     """Handle the ledger's call for evidence about a job that this provider has already ended.
 
@@ -683,6 +690,7 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("done", WindowsOpened): _on_windows_when_done,
     ("committed", WindowsOpened): _on_windows_after_commit,
     ("opened", WindowsOpened): _on_windows_after_commit,
+    ("opened", WindowsDuringRelay): _on_windows_during_relay,
     ("delivered", WindowsOpened): _on_windows_after_commit,
 }
 ANY: dict[type[LeaseEvent], LeaseHandler] = {

@@ -215,6 +215,12 @@ class Vouchered(msgspec.Struct, frozen=True):
     """The requester's node has sent the voucher for this agreement."""
 
 
+class WindowsDuringRelay(msgspec.Struct, frozen=True):
+    """The ledger calls for evidence while this member depends on the requester's node for the others' reveals."""
+
+    windows: WindowsOpened
+
+
 class LeaseTick(msgspec.Struct, frozen=True):
     """The time that `lease.deadline` returned has come."""
 
@@ -234,6 +240,7 @@ LeaseEvent: TypeAlias = (
     | Settled
     | Vouchered
     | WindowsOpened
+    | WindowsDuringRelay
     | TransactionRefused
     | LeaseTick
     | Restarted

@@ -11,6 +11,8 @@ from quorate.model.effects import Post, Send
 from quorate.model.run_use import ReportUse
 from quorate.model.units import NodeId
 from quorate.verify.claims import build_claim, is_valid_opening
+from quorate.verify.methods import method_of
+from quorate.verify.verdicts import count_openings
 
 
 def build_ack(state: LeaseState) -> Send:
@@ -129,6 +131,17 @@ def is_valid_peer_reveal(state: LeaseState, opening: Opening) -> bool:
     close = decode_round_close(state.close.body)
     commitment = dict(zip(close.members, close.commits, strict=True)).get(opening.member)
     return commitment is not None and is_valid_opening(opening, commitment, state.terms)
+
+
+def is_vote_undecided(state: LeaseState) -> bool:
+    """Return whether this provider has revealed its vote, and lacks reveals that could decide the round."""
+    if state.close is None:
+        return False
+    close = decode_round_close(state.close.body)
+    proof = state.terms.proof
+    width = method_of(proof).width(close.round, close.audit_seed, close.commits[0])
+    reveals = collect_valid_reveals(state)
+    return len(reveals) < len(close.members) and count_openings(reveals, proof, width).outcome == "open"
 
 
 def build_delivery(state: LeaseState) -> Delivery:

@@ -688,6 +688,17 @@ def _restart_member_timeouts(slot: Slot, now: Millis) -> Slot:
     return slot if slot.commit else msgspec.structs.replace(slot, assigned_ms=now, started_ms=Millis(0))
 
 
+def postpone_deadlines(state: JobState, lost_ms: int, now: Millis) -> JobState:
+    """Return the state with `lost_ms` more time for reveals and deliveries. No wait then begins later than `now`."""
+
+    def shift(began_ms: Millis) -> Millis:
+        return Millis(min(now, began_ms + lost_ms) if began_ms else 0)
+
+    if state.stage == "opening":
+        state = with_round(state, msgspec.structs.replace(state.current, closed_ms=shift(state.current.closed_ms)))
+    return replace(state, stage_ms=shift(state.stage_ms), decided_ms=shift(state.decided_ms))
+
+
 def resume(state: JobState, now: Millis) -> JobStep:
     """Request every message that the job expects from its providers again, after a restart or after a provider has made
     the ledger pay it.

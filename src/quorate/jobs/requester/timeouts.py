@@ -34,7 +34,7 @@ JOINT_PATIENCE_MS = 10_000
 """In a job on secret shares, the last member gets this long for its result. One of the others may have given a
 wrong share, which only the client can see."""
 OPEN_MS = 10_000
-"""How long a committed member may take to reveal its claim."""
+"""How long a committed member may take to reveal its claim, from the moment at which the RoundClose is sent."""
 STOP_MS = 10_000
 """How long members may take to confirm that the program has stopped."""
 STOP_PROBE_MS = 400

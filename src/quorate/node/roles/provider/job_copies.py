@@ -36,7 +36,8 @@ class JobCopyStore:
         is_kept = index.rows.load(COPY, key) is not None
         if not is_kept and self._reserve(message.sender, len(sealed) + ROW_BYTES):
             turn.save(COPY, key, sealed)
-            index.plan([(COPY, key)], COPY_DAYS, index.hour())
+            # Copies of the next half hour may need rows of this one.
+            index.plan([(COPY, key)], COPY_DAYS, index.hour() + 1)
             is_kept = True
         turn.send(message.sender, JobCopyNews(name, is_kept, b""), after_save=True)
 

@@ -18,7 +18,7 @@ from quorate.errors import WorldError
 from quorate.execute.arrays import Arrays
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
-from quorate.jobs.member.state import LeaseStage, brief_of
+from quorate.jobs.member.state import LeaseStage, WindowsDuringRelay, brief_of
 from quorate.jobs.member.statements import build_idle_cancel_ack, build_own_claim
 from quorate.market.asks.answers import Seller
 from quorate.messaging.envelopes import Message
@@ -70,6 +70,7 @@ from quorate.node.roles.provider.offer_publisher import OfferPublisher
 from quorate.node.roles.provider.pending_briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.proof_queue import ProofQueue
 from quorate.node.roles.provider.result_uploads import ResultUploads
+from quorate.node.roles.provider.reveal_routes import RevealRoutes
 from quorate.node.roles.provider.runs import Ended, Runs, named
 from quorate.node.roles.provider.runtime_recompiler import prepare_again
 from quorate.node.roles.provider.selling.bids import Answers
@@ -107,6 +108,7 @@ class Provider(Role):
         self.earning = PayeeChannels(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
         self._spans = LeaseSpans(node)
         self.leases = Machines(node, LEASE, self._carry_out, self._changed)
+        self._reveal_routes = RevealRoutes(node, self.leases.live)
         self._stale_leases = StaleLeases(node, self.leases.live, self._post)
         self.proving = ProofQueue(node, self.held, resources.prover, self.leases.step)
         node.telemetry.read["quorate_leases_open"] = lambda: by_stage(LeaseStage, self.leases.live.values())
@@ -227,6 +229,7 @@ class Provider(Role):
         self.earning.on_peer_connected(peer, turn)
         if peer == self.node.ports.chain.address:
             self._stale_leases.ask_soon()
+            self.publisher.check_age_soon()
 
     def on_members_changed(self, turn: Turn) -> None:
         self.publisher.publish()  # a newcomer learns its neighbourhood with its admission
@@ -322,6 +325,7 @@ class Provider(Role):
     def _changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
         self._spans.changed(key, state, turn)
         self.earning.changed(key, state, turn)
+        self._reveal_routes.note_state(state, turn)
         self._stale_leases.watch()
         if not lease.is_at_work(state):
             self.runs.forget(key)
@@ -349,6 +353,8 @@ class Provider(Role):
 
     def _send(self, key: bytes, effect: Send, turn: Turn) -> None:
         value = effect.value
+        if isinstance(value, Opening) and self._reveal_routes.relay(value, effect.to, turn):
+            return
         if isinstance(value, Delivery):
             result, written = self.held.in_memory(value.result_digest), self.held.in_memory(value.log_digest)
             if result is None or written is None:
@@ -524,5 +530,7 @@ class Provider(Role):
             if opened.cause == "roll":
                 here = Present(network=self.node.network, agreement=opened.agreement, answer_by_ms=opened.commit_by_ms)
                 self.node.transactions.post(self, opened.agreement, Post(here), turn)
+            elif opened.agreement in self._reveal_routes.strangers:
+                self.leases.step(opened.agreement, WindowsDuringRelay(opened), turn)
             else:
                 self.leases.step(opened.agreement, opened, turn)

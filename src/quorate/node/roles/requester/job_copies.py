@@ -2,7 +2,8 @@
 
 A copy has the job's state, the rows that its receipt needs, and small results; the members have the large ones anyway.
 A job is copied before the ledger is asked to pay for it, and again with its settlement, which the ledger repeats for
-only a day. Copies travel in batches, because jobs share most signatures.
+only a day. Copies travel in batches, because jobs share most signatures. If all members name the same result, the first
+copy travels while the result does.
 """
 
 from __future__ import annotations
@@ -13,14 +14,15 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
-import msgspec
+from cachetools import TTLCache
 
 from quorate.crypto.copy_sealing import CopyKey
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.errors import BadSeal
 from quorate.jobs.events import Restarted
 from quorate.jobs.requester.endings import ABANDONED
-from quorate.jobs.requester.state import JobEvent, JobState
+from quorate.jobs.requester.state import Arrival, JobEvent, JobState, find_slot, replace
+from quorate.jobs.requester.statements import collect_reveals
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.effects import Effect
 from quorate.model.job_copies import COPY_BYTES_MAX, COPY_DAYS, AskJobCopy, JobCopyNews, KeepJobCopy
@@ -31,9 +33,11 @@ from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
 from quorate.node.retention.expiry_index import YEAR_DAYS, Thing
+from quorate.node.roles.requester.copy_contents import Batch, FoundJobs, build_update, list_early_holders, narrow_roster
 from quorate.node.roles.requester.job_history import final_listing
 from quorate.node.roles.requester.result_fetcher import LargeResults
-from quorate.node.roles.requester.retention import outputs_of
+from quorate.node.roles.requester.retention import drop_unused_wraps, outputs_of
+from quorate.node.roles.requester.views import quoted_by
 from quorate.node.rows import pack, unpack
 from quorate.node.state_machines import Machines
 from quorate.node.timers import set_within
@@ -50,20 +54,15 @@ REFUSED_MS = 60_000
 RETRY_REFUSED_MS = 10 * REFUSED_MS
 """A longer refusal probably means a spent quota, and then all jobs of the day would wait in memory."""
 RETRIES_AT_ONCE = 100
+SHARED_ROWS_MS = 30 * 60_000
+"""For so long, later copies rely on a row that a provider has. It keeps each copy an hour longer for that."""
+SHARED_ROWS_MAX = 20_000
+RECENT_MS = 60_000
+"""A copy relies on earlier ones only for so long after its provider's reveal, which showed that it has its store."""
+FIRST_COPIES_MAX = 2_000
 _WANTED = ("service", b"job copies wanted until")
 _UNCOPIED = "job_uncopied"
 _PURPOSE = b"jobs"
-
-
-class _Batch(msgspec.Struct):
-    states: list[bytes] = []
-    rows: dict[Thing, bytes] = {}
-    blobs: list[bytes] = []
-    tenants: dict[NodeId, str] = {}
-
-    @property
-    def size_bytes(self) -> int:
-        return sum(map(len, (*self.states, *self.rows.values(), *self.blobs)))
 
 
 class JobCopies:
@@ -81,6 +80,9 @@ class JobCopies:
         self._refused_until_ms: dict[NodeId, int] = {}
         self._requests = PeerRequests[JobCopyNews](node, AGAIN_S)
         self._requests.listen(JobCopyNews, lambda news: news.nonce)
+        # The keys of both begin with the result of `_identify_store`.
+        self._shared_rows: TTLCache[tuple[bytes, Thing], Digest] = TTLCache(SHARED_ROWS_MAX, SHARED_ROWS_MS, node.now)
+        self._first_copies: TTLCache[tuple[bytes, bytes], JobState] = TTLCache(FIRST_COPIES_MAX, RECENT_MS, node.now)
         self._former_tenants: dict[bytes, str] = {}
         self.name_tenant: Callable[[NodeId], str] = lambda signer: ""
         self.is_enabled = False
@@ -88,6 +90,11 @@ class JobCopies:
     @property
     def is_in_force(self) -> bool:
         return self.is_enabled and rules_among([self._node.members.protocol]).copies_ledger
+
+    @property
+    def _is_trimming(self) -> bool:
+        """Until the upgrade, release 0.5.0 may have to restore from the copies."""
+        return rules_among([self._node.members.protocol]).trims_copies
 
     def restore(self, turn: Turn) -> None:
         if self.is_enabled:
@@ -97,16 +104,25 @@ class JobCopies:
 
     def note_state(self, state: JobState, turn: Turn) -> None:
         job = state.job_id
-        if state.stage not in ("settling", "done") or not self.is_in_force:
+        if state.stage not in ("delivering", "settling", "done") or not self.is_in_force:
             return
         if state.stage == "done":
             turn.drop(self._may_pay, job)
             if state.agreement and state.rounds and state.detail != ABANDONED:
                 turn.save(_UNCOPIED, job, b"")
                 turn.after.append(partial(self._settled.append, job))
-        elif state.verdict and not state.terms.channel and job not in self._may_pay:
+        elif job not in self._may_pay and self._is_decided(state):
             turn.put(self._may_pay, job, asyncio.Event())
             turn.after.append(partial(self._enqueue, job))
+
+    def _is_decided(self, state: JobState) -> bool:
+        if state.stage == "settling":
+            return state.verdict is not None and not state.terms.channel
+        return self._is_trimming and self._choose_early_holder(state) is not None
+
+    def _choose_early_holder(self, state: JobState) -> NodeId | None:
+        holders = list_early_holders(state)
+        return provider if holders and (provider := self._choose_provider(state)) in holders else None
 
     def delays_payment(self, job: bytes) -> bool:
         return job in self._may_pay and not self._may_pay[job].is_set()
@@ -131,6 +147,9 @@ class JobCopies:
         """Each provider has its own queue, so that a slow one delays only its own jobs."""
         state = self._jobs.get(job)
         provider = self._choose_provider(state) if state else None
+        if provider is None and state and state.stage == "delivering":
+            self._may_pay.pop(job, None)  # it gets another chance with its result
+            return
         if provider is None:
             self._warn("none of its providers takes one")
             if state and self._is_worth_retry(state):
@@ -165,8 +184,8 @@ class JobCopies:
         queue = self._queues[provider]
         try:
             while queue:
-                batch, states = await self._take_batch(queue)
-                if not await self._send(provider, batch):
+                batch, states = await self._take_batch(provider, queue)
+                if states and not await self._send(provider, batch, states):
                     self._refused_until_ms[provider] = self._node.now() + REFUSED_MS
                     queue.extendleft(state.job_id for state in states)
                     break
@@ -177,43 +196,84 @@ class JobCopies:
         for job in queue:
             self._enqueue(job)
 
-    async def _take_batch(self, queue: deque[bytes]) -> tuple[_Batch, list[JobState]]:
-        batch = _Batch()
+    async def _take_batch(self, provider: NodeId, queue: deque[bytes]) -> tuple[Batch, list[JobState]]:
+        batch = Batch()
         states = []
         while queue and batch.size_bytes < BATCH_BYTES:
-            if state := self._jobs.get(queue.popleft()):
-                states.append(state)
-                await self._add(state, batch)
+            state = self._jobs.get(queue.popleft())
+            if state is None:
+                continue
+            if state.stage in ("settling", "done") or provider in list_early_holders(state):
+                states.append(drop_unused_wraps(state))
+                await self._add(states[-1], self._identify_store(state, provider), batch)
+            else:  # an early copy is no longer possible, so the job is copied when it settles
+                self._may_pay.pop(state.job_id, None)
         return batch, states
 
+    def _identify_store(self, state: JobState, provider: NodeId) -> bytes:
+        """Return the offer under which the provider has just worked, or nothing if the copy must stand alone.
+
+        A provider works only under offers that its present store has made. So it still has the earlier copies that it
+        took under the same offer.
+        """
+        slot = find_slot(state.current, provider) if self._is_trimming and state.rounds else None
+        if slot is None or state.roster is None or self._node.now() > slot.opened_ms + RECENT_MS:
+            return b""
+        return next(entry.offer for entry in state.roster.entries if entry.provider == provider)
+
     def _list_blobs(self, state: JobState) -> list[Digest]:
-        needs = self._jobs.machine.retention_rule.remains_need(state)
+        needs = self._jobs.machine.retention_rule.remains_need(replace(state, roster=None))
         return [digest for digest in dict.fromkeys((*outputs_of(state), *needs.blobs)) if digest != EMPTY_BLOB]
 
-    async def _add(self, state: JobState, batch: _Batch) -> None:
+    async def _add(self, state: JobState, store: bytes, batch: Batch) -> None:
         node = self._node
-        needs = self._jobs.machine.retention_rule.remains_need(state)
+        first = self._first_copies.pop((store, state.job_id), None)
         left_bytes = RESULT_BYTES_MAX
         for digest in self._list_blobs(state):
             data = await node.ports.blobs.read_range(digest, 0, left_bytes + 1)
             if data and len(data) <= left_bytes:
-                batch.blobs.append(data)
                 left_bytes -= len(data)
-        batch.states.append(pack(state))
+                if not (first and digest in outputs_of(first)):
+                    batch.blobs.append(data)
+        if first:
+            batch.updates.append(build_update(first, state))
+        else:
+            batch.states.append(pack(state))
         if tenant := self.name_tenant(state.job.signer):
             batch.tenants[state.job.signer] = tenant
+        self._add_rows(state, store, batch)
+
+    def _add_rows(self, state: JobState, store: bytes, batch: Batch) -> None:
+        node = self._node
+        needs = self._jobs.machine.retention_rule.remains_need(narrow_roster(state) if self._is_trimming else state)
+        # A restored node may post the settlement before it has read the provider's other copies.
+        unpaid = quoted_by(state) if state.stage != "done" else []
+        posted = {("stamp", signed.stamp) for signed in unpaid if signed.noun in ("commit", "ack")}
         for thing in (*node.evidence.things(needs.statements), *needs.rows):
-            if thing not in batch.rows and (row := node.expiry_index.rows.load(*thing)) is not None:
+            if thing in batch.rows or (row := node.expiry_index.rows.load(*thing)) is None:
+                continue
+            if thing in posted or self._shared_rows.get((store, thing)) != blob_digest(row):
                 batch.rows[thing] = row
 
-    async def _send(self, provider: NodeId, batch: _Batch) -> bool:
+    async def _send(self, provider: NodeId, batch: Batch, states: list[JobState]) -> bool:
         """Return False if another provider should be asked."""
         sealed = self._key.seal(_PURPOSE, pack(batch))
         if len(sealed) > COPY_BYTES_MAX:
             self._warn("its evidence is too large")
             return True
         news = await self._requests.ask(Outgoing(provider, KeepJobCopy(sealed)), blob_digest(sealed), REQUEST_S)
+        if news and news.is_kept:
+            self._note_kept(provider, batch, states)
         return bool(news and news.is_kept)
+
+    def _note_kept(self, provider: NodeId, batch: Batch, states: list[JobState]) -> None:
+        stores = [self._identify_store(state, provider) for state in states]
+        updated = {update.job for update in batch.updates}
+        for store, state in zip(stores, states, strict=True):
+            if store and state.stage != "done" and state.job_id not in updated:
+                self._first_copies[store, state.job_id] = state
+        for store in dict.fromkeys(filter(None, stores)):
+            self._shared_rows.update({(store, thing): blob_digest(row) for thing, row in batch.rows.items()})
 
     def _warn(self, cause: str) -> None:
         text = f"a paid job has no copy on another machine, because {cause}"
@@ -240,38 +300,47 @@ class JobCopies:
 
     async def _take_back(self, provider: NodeId, until_ms: int) -> None:
         after: bytes | None = NO_ID
-        found: dict[bytes, JobState] = {}
+        found = FoundJobs()
         pause_s = PAUSE_S
-        while (after or found) and self._node.ports.clock.now_ms() < until_ms:
+        while (after or found.latest) and self._node.ports.clock.now_ms() < until_ms:
             if after:
                 after = await self._read_copies(provider, after, found)
-            for state in list(found.values()):
-                if await self._bring_back(state):
-                    del found[state.job_id]
+            for state in list(found.latest.values()):
+                if await self._bring_back(state, provider):
+                    del found.latest[state.job_id]
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, REFUSED_MS // 1000)
 
-    async def _read_copies(self, provider: NodeId, after: bytes, found: dict[bytes, JobState]) -> bytes | None:
+    async def _read_copies(self, provider: NodeId, after: bytes, found: FoundJobs) -> bytes | None:
         """Add the latest state of each job to `found`. Return where to continue if the provider falls silent."""
         while news := await self._requests.ask(Outgoing(provider, AskJobCopy(after)), after, REQUEST_S):
             if not news.is_kept or blob_digest(news.sealed) <= after:
                 return None
             after = blob_digest(news.sealed)
             try:
-                batch = unpack(self._key.open(_PURPOSE, news.sealed), _Batch)
+                batch = unpack(self._key.open(_PURPOSE, news.sealed), Batch)
             except BadSeal:
                 fault = BadSeal("a provider has returned a damaged copy of this node's jobs", field="copy")
                 self._node.fault_log.note(provider, fault)
                 return None
-            states = [unpack(row, JobState) for row in batch.states]
+            states = found.add(batch)
             for state in states:
                 self._former_tenants[state.job_id] = batch.tenants.get(state.job.signer, "")
-            if any(state.job_id in self._jobs.live or self._is_lost(state) for state in states):
+            is_updated = any(self._lacks_end(update.job) for update in batch.updates)
+            if is_updated or any(state.job_id in self._jobs.live or self._is_lost(state) for state in states):
                 await in_turn(self._node.put, partial(self._save_needs, batch))
-            found |= {state.job_id: state for state in states if state.stage == "done" or state.job_id not in found}
+            elif shared := self._select_missing_rows(batch):  # the copies of lost jobs may rely on them
+                await in_turn(self._node.put, partial(self._save_needs, Batch(rows=shared)))
         return after
 
-    async def _bring_back(self, state: JobState) -> bool:
+    def _select_missing_rows(self, batch: Batch) -> dict[Thing, bytes]:
+        return {thing: row for thing, row in batch.rows.items() if self._node.expiry_index.rows.load(*thing) is None}
+
+    def _lacks_end(self, job: bytes) -> bool:
+        known = self._jobs.get(job)
+        return known is None or known.stage != "done" or known.settlement is None or known.detail == ABANDONED
+
+    async def _bring_back(self, state: JobState, provider: NodeId) -> bool:
         """Return whether the job and its results are here. Its receipt does not wait for a member that is away."""
         if state.job_id in self._jobs.live:  # the backup's own state ends first
             return False
@@ -282,12 +351,19 @@ class JobCopies:
             self._node.fault_log.write(logging.WARNING, "job copies", text, kind=text)
             return False
         members = sorted(_collect_members(state) & self._node.peers())
+        if self._is_lost(state) and provider in list_early_holders(state):
+            # The job continues only once its result is here, so that it cannot time out after it was paid.
+            body = collect_reveals(state.current)[provider].body
+            outputs = [digest for digest in (body.result_digest, body.log_digest) if digest != EMPTY_BLOB]
+            if await self._node.fetcher.fetch(outputs, (), members):
+                return False
+            state = replace(state, arrivals=(Arrival(provider, body.result_digest, body.log_digest, stored=False),))
         missing = await self._node.fetcher.fetch(self._list_blobs(state), (), members)
         if self._is_lost(state):
             await in_turn(self._node.put, partial(self._adopt, state))
         return not missing and state.job_id not in self._jobs.live
 
-    def _save_needs(self, batch: _Batch, turn: Turn) -> None:
+    def _save_needs(self, batch: Batch, turn: Turn) -> None:
         turn.blobs += batch.blobs
         turn.rows.update(batch.rows)
         self._node.expiry_index.use(batch.rows, YEAR_DAYS)
@@ -300,7 +376,7 @@ class JobCopies:
             self._large_results.note_state(state, turn)
             turn.save(*final_listing(state))
         else:
-            # The job has made all its decisions, so it signs only what it has signed before.
+            # The job has made all its decisions, so it signs nothing that contradicts an earlier statement.
             self._jobs.begin(state.job_id, state, (), turn)
             self._jobs.step(state.job_id, Restarted(), turn)
 

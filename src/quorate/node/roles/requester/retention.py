@@ -61,8 +61,12 @@ def _receipt_needs(market: MarketState, state: JobState) -> Needs:
     return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])
 
 
-def _archived(state: JobState) -> bytes:
+def drop_unused_wraps(state: JobState) -> JobState:
     """The receipt has the assignment of each member that was asked, with its wrap. No other wrap is needed."""
     asked = {slot.member for past in state.rounds for slot in past.slots}
     wraps = tuple(wrap for wrap in state.wraps if wrap.member in asked)
-    return pack(msgspec.structs.replace(state, wraps=wraps, cancel_acks=()))
+    return msgspec.structs.replace(state, wraps=wraps)
+
+
+def _archived(state: JobState) -> bytes:
+    return pack(msgspec.structs.replace(drop_unused_wraps(state), cancel_acks=()))

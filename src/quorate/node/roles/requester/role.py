@@ -31,7 +31,7 @@ from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
-from quorate.model.claim import Commit, Delivery, Opening
+from quorate.model.claim import Commit, Delivery, ForwardOpening, Opening
 from quorate.model.codec import Value, decode, type_tag
 from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
@@ -74,6 +74,7 @@ from quorate.node.roles.requester.job_waiters import Waiting
 from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.live_logs import LiveJobs
 from quorate.node.roles.requester.local_jobs import OwnWorkers
+from quorate.node.roles.requester.own_delays import OwnDelays
 from quorate.node.roles.requester.policy_enforcement import PolicyEnforcement
 from quorate.node.roles.requester.proof_checks import ProofChecks
 from quorate.node.roles.requester.result_fetcher import LargeResults
@@ -140,6 +141,7 @@ class Requester(Role):
         self.paying = PayerChannels(node, self.market, lambda: self.jobs, self.offers.follow)
         self.asks = Asks(node, self._match_again)  # before the jobs, so that it is restored before them
         self.large_results = LargeResults(node, lambda: self.copies.is_in_force)
+        self._own_delays = OwnDelays(node)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
         self.copies: JobCopies = JobCopies(node, self.jobs, self.large_results)
         self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)
@@ -163,7 +165,7 @@ class Requester(Role):
         return MachineKind(
             noun="job",
             form=JobState,
-            step=lifecycle.step,
+            step=self._own_delays.step,
             deadline=lifecycle.deadline,
             must_save=lifecycle.must_save,
             is_over=lambda state: state.stage == "done",
@@ -246,6 +248,7 @@ class Requester(Role):
             Offer: self.offers.heard,
             Standing: self.offers.standing,
             **self.juries.message_handlers(),
+            ForwardOpening: self._forward_opening,
             Pulse: self._pulse,
             MemberEvidence: self._evidence,
             LogPart: self._log_part,
@@ -266,6 +269,15 @@ class Requester(Role):
         departed = self.node.presence.departed
         if state and state.stage == "opening" and any(slot.member in departed for slot in state.current.live):
             self.jobs.tick(job_id, turn)  # this may have been the last opening that can come
+
+    def _forward_opening(self, message: Message, turn: Turn) -> None:
+        """Pass the sender's valid reveal on to another member of its round."""
+        request = decode(message.body, ForwardOpening)
+        state = self.jobs.live.get(self.by_agreement.get(request.agreement, b""))
+        for past in state.rounds if state else ():
+            slot = find_slot(past, message.sender)
+            if slot and slot.opening and past.close and request.receiver in past.close.members:
+                turn.send(request.receiver, slot.opening, after_save=False)
 
     def _evidence(self, message: Message, turn: Turn) -> None:
         self.challenges.take(message.sender, decode(message.body, MemberEvidence))
@@ -303,6 +315,7 @@ class Requester(Role):
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
         self.blob_access.changed(state, turn)
+        self._own_delays.note_state(state, turn)
         self.copies.note_state(state, turn)
         self.large_results.note_state(state, turn)
         self.event_recorder.changed(state, turn)

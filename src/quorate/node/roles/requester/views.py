@@ -15,7 +15,7 @@ from quorate.jobs.explain import list_outvoted_operators, list_setbacks
 from quorate.jobs.ledger_refusals import FIX
 from quorate.jobs.requester import local_jobs
 from quorate.jobs.requester.endings import ABANDONED
-from quorate.jobs.requester.receipt import KeptKeys
+from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members
 from quorate.jobs.requester.receipt import build_receipt as concluded
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import list_own_statements
@@ -130,7 +130,8 @@ def receipt(
             fix="run the job again",
         )
     own = tuple(envelope_codec.sign(list_own_statements(state)))
-    offers = tuple(market.signed_offer(entry.offer) for entry in state.roster.entries)
+    drawn = list_drawn_members(state)
+    offers = tuple(market.signed_offer(entry.offer) for entry in state.roster.entries if entry.provider in drawn)
     quoted = (*quoted_by(state), *own, *offers)
     bundle, proof = keys
     others = {item.signer for item in (*quoted, *(proof.replaced.checkpoints if proof else ()))} - {state.job.signer}

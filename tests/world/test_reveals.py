@@ -1,0 +1,114 @@
+"""Members that are strangers reveal through the requester's node, and its own delays do not count against them."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from tests.world.job_traffic import build_weather, make_strangers
+from tests.world.test_goodbyes import state_of
+from tests.world.world import World, play
+
+from quorate.jobs.requester.timeouts import OPEN_MS, PROBE_MS
+from quorate.model.codec import decode
+from quorate.model.signed_statements import Envelope
+from quorate.model.units import NodeId
+
+pytestmark = pytest.mark.slow
+
+STEADY = build_weather(50, 50)
+
+
+async def submit_until(world: World, stage: str) -> str:
+    job = await world.submit(world.draft(b"abc"))
+    while state_of(world, job).stage != stage:
+        await asyncio.sleep(0.001)
+    return job
+
+
+async def until_settled(world: World) -> None:
+    async with asyncio.timeout(1200):
+        while not world.money.settlements:
+            await asyncio.sleep(1)
+
+
+def count_paid_members(world: World) -> int:
+    return sum(paid.reason == "price" for one in world.money.settlements.values() for paid in one.payments)
+
+
+@pytest.mark.parametrize(("protocol", "direct"), [(12, 6), (13, 0)])
+def test_strangers_vote_promptly_and_from_protocol_13_without_contact(protocol: int, direct: int) -> None:
+    async def story(world: World) -> None:
+        providers = make_strangers(world)
+        await asyncio.sleep(5)
+        contacts = []
+        world.wire.taps.append(lambda source, target, data: contacts.append({source, target} <= providers))
+        job = await world.submit(world.draft(b"x" * 100_000, private=True))
+        assert await asyncio.wait_for(world.result(job), PROBE_MS / 1000) == b"x" * 100_000
+        await asyncio.sleep(30)
+        assert sum(contacts) == direct
+
+    play(story, weather=STEADY, providers=3, copies=True, protocol=protocol)
+
+
+def test_strangers_are_paid_if_the_requester_dies_before_it_forwards() -> None:
+    async def story(world: World) -> None:
+        make_strangers(world)
+        job = await submit_until(world, "opening")
+        await asyncio.sleep(0.07)
+        await world.nodes[0].kill()
+        await asyncio.sleep(20)
+        for name in world.town.providers:
+            assert [one.stage for one in world.computers[name].role.leases.live.values()] == ["delivered"]
+        await until_settled(world)
+        assert count_paid_members(world) == 3
+        await world.nodes[0].start()
+        assert await world.result(job) == b"cba"
+
+    play(story, weather=STEADY, providers=3)
+
+
+def test_a_requester_that_cancels_instead_of_forwarding_pays_the_price() -> None:
+    async def story(world: World) -> None:
+        def lose_reveals(source: NodeId, target: NodeId, data: bytes) -> bytes | None:
+            return None if any(one.noun == "opening" for one in decode(data, Envelope).plain) else data
+
+        make_strangers(world)
+        world.wire.meddlers.append(lose_reveals)
+        job = await submit_until(world, "opening")
+        await asyncio.sleep(0.2)
+        await world.customers[0].cancel(job)
+        await until_settled(world)
+        assert count_paid_members(world) == 3
+
+    play(story, weather=STEADY, providers=3)
+
+
+def test_a_stall_of_the_requesters_disk_does_not_reject_a_job(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: World) -> None:
+        disk = world.nodes[0].node.disk
+        save = disk.save
+        works = asyncio.Event()
+
+        async def save_late(*arguments):
+            if any(state.stage == "opening" for state in world.nodes[0].role.jobs.live.values()):
+                await works.wait()
+            await save(*arguments)
+
+        monkeypatch.setattr(disk, "save", save_late)
+        job = await submit_until(world, "opening")
+        await asyncio.sleep(OPEN_MS / 1000 + 2)
+        works.set()
+        assert await world.result(job) == b"cba"
+
+    play(story, weather=STEADY, providers=3)
+
+
+def test_a_pause_after_the_round_has_closed_does_not_reject_a_job() -> None:
+    async def story(world: World) -> None:
+        job = await submit_until(world, "opening")
+        await asyncio.sleep(0.02)
+        asyncio.get_running_loop().leap(OPEN_MS / 1000 + 2)
+        assert await world.result(job) == b"cba"
+
+    play(story, weather=STEADY, providers=3)
