@@ -12,15 +12,19 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
+import os
 import time
 from collections.abc import Mapping
+from functools import partial
 
 from quorate.adapters.transport.direct_seals import DirectSeals
-from quorate.adapters.transport.key_names import BYE, PAUSE, Channel
+from quorate.adapters.transport.key_names import BYE, PAUSE, TAKES_PIECES, Channel
 from quorate.adapters.transport.mesh_base import Above, Routes
 from quorate.adapters.transport.mesh_settings import MeshSettings
+from quorate.adapters.transport.paced_stream import PIECE_BYTES, PacedStream
 from quorate.adapters.transport.reachability import RETURN_S
 from quorate.adapters.transport.relayed_frames import SUSPECT_S
+from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
 from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.errors import InvalidField, QuorateError
@@ -46,11 +50,22 @@ _SLEEP_S_MIN = 5.0
 """No peer gives up its links during a shorter sleep."""
 
 
+class _LoopbackStream(PacedStream):
+    """Accepts pieces, but sends each message whole and at once, because the nodes of one machine sleep together."""
+
+    def send(self, message: bytes) -> None:
+        Stream.send(self, message)
+
+    def _end_round(self, *, has_lost: bool) -> None:
+        Stream._end_round(self, has_lost=has_lost)
+
+
 class DirectRoutes(Routes):
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above, linger_s=0.0)
         self._tokens: dict[NodeId, set[str]] = {}
         self._seals = DirectSeals(settings, self._run, self._carry, self._seen)
+        self._runs: dict[NodeId, str] = {}
         self._leaving: set[NodeId] = set()
         self._is_local = settings.listen.startswith(("127.", "[::1]"))
         """Only the buffers of loopback are so large that the event loop may send by itself."""
@@ -68,6 +83,13 @@ class DirectRoutes(Routes):
         self.spawn(self._keep_fresh())
         self.spawn(self._locate())
         self.spawn(self._repair_splits())
+
+    def make_stream(self, peer: NodeId, channel: Channel) -> Stream:
+        kind = _LoopbackStream if self._is_local else PacedStream
+        return kind(os.urandom(NAME_BYTES), partial(self.put, peer, channel), partial(self._piece_bytes, peer))
+
+    def _piece_bytes(self, peer: NodeId) -> int:
+        return PIECE_BYTES if self._runs.get(peer, "").endswith(TAKES_PIECES) else KEPT_BYTES_MAX
 
     def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
         self._seals.put(peer, channel, frame)
@@ -131,6 +153,7 @@ class DirectRoutes(Routes):
         if not self._tokens.get(node):
             return
         self.attendance.seen(node, run)
+        self._runs[node] = run
         self._leaving.discard(node)
         self._missed_at.pop(node, None)
         self._awaited.pop(node, None)
@@ -193,6 +216,7 @@ class DirectRoutes(Routes):
     async def _open(self, side: int, options: Mapping[str, str], detail: str) -> None:
         """Announce the present address, which may have changed since the first attempt to reopen."""
         await super()._open(side, options, self.settings.listen.lower())
+        self._sessions[side].drops_frames = not self._is_local
 
     def _ended(self, session: Session) -> None:
         for node in self._tokens:

@@ -23,7 +23,7 @@ _DROPPING_QUEUES = {
     "transport/link/tx/queue/size": {"control": 16, "data": 16, "data_low": 16},
     "transport/link/tx/queue/congestion_control/drop/wait_before_drop": 10_000,
 }
-"""Behind hubs, a frame is dropped if its queue stays full for 10 ms. These are Zenoh's longest queues, of 1 MiB."""
+"""A short frame is dropped if its queue stays full for 10 ms. These are Zenoh's longest queues, of 1 MiB."""
 _OWNED = ["declare_subscriber", "liveliness_token"]
 _WATCHED = ["liveliness_query", "declare_liveliness_subscriber"]
 _ANSWERED = ["declare_queryable", "reply"]
@@ -33,7 +33,9 @@ _OTHER = ["delete", "query"]
 def peer_options(settings: MeshSettings, learned: Iterable[str] = ()) -> dict[str, str]:
     """For a node in a network without hubs. It dials everybody whom its peers tell it of."""
     rules = peer_rules(KeyNames.of(settings.network), settings.node, settings.members)
-    return _options(settings, {"mode": "peer", "access_control": rules, **_endpoints(settings, learned)})
+    return _options(
+        settings, {"mode": "peer", "access_control": rules} | _DROPPING_QUEUES | _endpoints(settings, learned)
+    )
 
 
 def hub_options(settings: MeshSettings, learned: Iterable[str] = (), banned: Iterable[NodeId] = ()) -> dict[str, str]:

@@ -131,12 +131,15 @@ class Session:
         self, session: zenoh.Session, keys: KeyNames, node: NodeId, listener: Listener, *, has_hubs: bool
     ) -> None:
         self._has_hubs = has_hubs
+        self.drops_frames = has_hubs
         self._session = session
         self._keys = keys
         self._node = node
         self._listener = listener
         self._bridge = Bridge(asyncio.get_running_loop())
-        self._senders = [ThreadPoolExecutor(_SENDER_THREADS, "zenoh-send") for _ in Channel]
+        # Without hubs, each sleeping peer of an earlier release can block a thread. Threads start only when needed.
+        threads_max = _SENDER_THREADS if has_hubs else MEMBERS_MAX
+        self._senders = [ThreadPoolExecutor(threads_max, "zenoh-send") for _ in Channel]
         self._lanes: dict[tuple[NodeId, int, Channel, bool], Lane] = {}
         self._followed: set[NodeId | None] = set()
         self._links: dict[NodeId, str] = {}
@@ -307,7 +310,7 @@ class Session:
             priority = zenoh.Priority.DATA if channel is Channel.MESSAGES else zenoh.Priority.DATA_LOW
 
             def put(payload: bytes) -> None:
-                may_drop = self._has_hubs and len(payload) <= _DROPPED_BYTES_MAX
+                may_drop = self.drops_frames and len(payload) <= _DROPPED_BYTES_MAX
                 control = zenoh.CongestionControl.DROP if may_drop else zenoh.CongestionControl.BLOCK
                 with contextlib.suppress(zenoh.ZError):
                     self._session.put(key, payload, congestion_control=control, priority=priority, attachment=sender)
