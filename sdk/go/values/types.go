@@ -1714,6 +1714,14 @@ type ForceRound struct {
 
 func (ForceRound) ValueNoun() string { return "force_round" }
 
+// A member asks the requester's node to pass its opening on to `receiver`, a member of the same round.
+type ForwardOpening struct {
+	Agreement Digest `json:"agreement"`
+	Receiver  Digest `json:"receiver"`
+}
+
+func (ForwardOpening) ValueNoun() string { return "forward_opening" }
+
 // The public keys of one organisation. Its desk is at `address`. Its validator, node and engine have the next ports.
 type FoundingCard struct {
 	Operator     string    `json:"operator"`
@@ -6561,6 +6569,7 @@ var Nouns = map[string]func() Value{
 	"force_commit":        func() Value { return new(ForceCommit) },
 	"force_reveal":        func() Value { return new(ForceReveal) },
 	"force_round":         func() Value { return new(ForceRound) },
+	"forward_opening":     func() Value { return new(ForwardOpening) },
 	"founding_card":       func() Value { return new(FoundingCard) },
 	"gateway_warrant":     func() Value { return new(GatewayWarrant) },
 	"gathered_evidence":   func() Value { return new(GatheredEvidence) },

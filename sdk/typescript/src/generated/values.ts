@@ -1904,6 +1904,15 @@ export interface ForceRound {
 }
 
 /**
+ * A member asks the requester's node to pass its opening on to `receiver`, a member of the same round.
+ */
+export interface ForwardOpening {
+  readonly type: "forward_opening";
+  readonly agreement: Uint8Array;
+  readonly receiver: Uint8Array;
+}
+
+/**
  * The public keys of one organisation. Its desk is at `address`. Its validator, node and engine have the next ports.
  */
 export interface FoundingCard {
@@ -7396,6 +7405,7 @@ export interface Nouns {
   force_commit: ForceCommit;
   force_reveal: ForceReveal;
   force_round: ForceRound;
+  forward_opening: ForwardOpening;
   founding_card: FoundingCard;
   gateway_warrant: GatewayWarrant;
   gathered_evidence: GatheredEvidence;
