@@ -11,13 +11,13 @@ import time
 from collections.abc import Mapping
 from math import inf
 
+from quorate.adapters.transport.hub_dialer import HubDialer
 from quorate.adapters.transport.mesh_base import Above
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.reachability import RETURN_S
 from quorate.adapters.transport.relayed_frames import SIDES, RelayedRoutes
 from quorate.adapters.transport.session_options import hub_options, spoke_options
 from quorate.crypto.digests import digest
-from quorate.errors import QuorateError
 from quorate.model.network_membership import MEMBERS_MAX
 from quorate.model.units import NodeId
 
@@ -39,8 +39,6 @@ _INTERRUPTED_S = 6.0
 """The same for a hub that has lost one of two connections. If the hub is gone, the other one ends within this time."""
 _EMPTY_LINK_S = 10.0
 """A spoke gives up a link that shows no token of its hub for this long. It may lead to a session that has closed."""
-_MEMBERS_OF_PLAIN_WAIT = 6
-_WAIT_FACTOR_MAX = 30
 _REPAIR_MEMORY_S = 86_400.0
 FOLLOW_ALL_MAX = 16
 """Among more members, a spoke has presence and keys only for the hubs and for the peers in use."""
@@ -54,11 +52,6 @@ def ranked_hubs(node: NodeId, hubs: Mapping[NodeId, str]) -> list[str]:
     """The addresses in the order in which `node` prefers them. Rendezvous hashing spreads the spokes evenly, and a new
     hub moves only its own share."""
     return [hubs[hub] for hub in sorted(hubs, key=lambda hub: digest("hub rank", node, hub))]
-
-
-def _scale_wait(wait_s: float, settings: MeshSettings) -> float:
-    """Wait longer among more members. A busy hub announces late, and reconnecting would make it busier."""
-    return wait_s * min(max(1, len(settings.members) / _MEMBERS_OF_PLAIN_WAIT), _WAIT_FACTOR_MAX)
 
 
 class HubRoutes(RelayedRoutes):
@@ -102,7 +95,7 @@ class HubRoutes(RelayedRoutes):
         self._mute_since = {node: self._mute_since.get(node, begins) for node in mute}
         for node, since in self._mute_since.items():
             repairs = [at for at in self._repairs.get(node, ()) if at > now - _REPAIR_MEMORY_S]
-            if now > since + _scale_wait(mute[node], self.settings) * 2 ** len(repairs):
+            if now > since + mute[node] * 2 ** len(repairs):
                 _LOG.info("hub %s is connected, but its announcements may be lost; reconnecting", node.hex()[:8])
                 self._repairs[node] = [*repairs, now]
                 self._stale = True
@@ -138,6 +131,7 @@ class SpokeRoutes(RelayedRoutes):
 
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above)
+        self._dialer = HubDialer(settings, self.spawn)
         self._using: dict[int, str] = {}
         self._found: dict[str, NodeId] = {}
         """Whose certificate an address showed. One hub may have several addresses."""
@@ -201,11 +195,9 @@ class SpokeRoutes(RelayedRoutes):
     async def _use(self, side: int, address: str) -> bool:
         """Keeps a link for as long as it is good. Returns whether this node gave it up by choice."""
         self._stale.discard(side)
-        try:
-            await self._open(side, spoke_options(self.settings, address), str(side))
-        except QuorateError:
-            if address not in self._failed_at:
-                _LOG.warning("no hub responds at %s; retrying", address)
+        if not await self._dialer.dial(
+            address, lambda at: self._open(side, spoke_options(self.settings, at), str(side))
+        ):
             return False
         self._changed_at = self._announced_at[side] = time.monotonic()
         while (good := await self._is_good(side, address)) and not self._should_move(side, address):
@@ -223,8 +215,8 @@ class SpokeRoutes(RelayedRoutes):
             if hub in self._peers and (self._sessions[side], 0) in self._peers[hub].tokens:
                 self._announced_at[side] = time.monotonic()
                 self._empty_link_s[side] = _EMPTY_LINK_S
-            elif time.monotonic() > self._announced_at[side] + _scale_wait(self._empty_link_s[side], self.settings):
-                self._empty_link_s[side] *= 2  # on a slow link, the tokens of a large network take longer
+            elif time.monotonic() > self._announced_at[side] + self._empty_link_s[side]:
+                self._empty_link_s[side] *= 2  # a busy hub announces late, and reconnecting makes it busier
                 _LOG.info("hub %s is connected but has not announced itself; reconnecting", hub.hex()[:8])
                 return False
             return hub in self.settings.members and not (side and self._is_taken(side, address))
@@ -235,7 +227,9 @@ class SpokeRoutes(RelayedRoutes):
             return False
         best = [self._found.get(hub) for hub in self._best()]
         is_outranked = len(best) == len(self._sessions) == len(SIDES) and self._found[address] not in best
-        return side in self._stale or is_outranked
+        # A hub may be present through others, and yet lie behind this node's firewall.
+        free = (hub for hub in self._best() if not self._is_taken(side, hub))
+        return side in self._stale or (is_outranked and any(map(self._dialer.is_reachable, free)))
 
     def _best(self) -> list[str]:
         now = time.monotonic()

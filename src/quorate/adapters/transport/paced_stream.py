@@ -17,6 +17,7 @@ PIECE_BYTES = 60 * KIB
 """With its headers, a piece fits into one batch of Zenoh, so no hub waits in the middle of it."""
 FIRST_WINDOW_BYTES = 2 * PIECE_BYTES
 WINDOW_BYTES_MAX = 2 * MIB
+_PIECES_PER_ANSWER = 8
 _QUICK_TICKS = 2
 _SLOW_TICKS = 6
 _IDLE_TICKS = 10
@@ -76,6 +77,8 @@ class PacedStream(Stream):
             self._window_bytes = min(self._window_bytes, FIRST_WINDOW_BYTES)
             self._is_near_limit = False
         super().tick()
+        if self._waiting and self._unanswered_ticks == _QUICK_TICKS:  # a full queue drops the probe with the pieces
+            self.probe()
 
     def probe(self) -> None:
         super().probe()
@@ -125,6 +128,8 @@ class PacedStream(Stream):
             self._forget_partial()
             if not is_first:
                 return None
+        if self._arrived % _PIECES_PER_ANSWER == 0:  # so that the line does not run empty until the next probe
+            self._frame(FrameKind.ANSWER, 0)
         self._partial += piece
         self._next_piece = (self._other, self._arrived + 1)
         if kind != FrameKind.LAST_PIECE:

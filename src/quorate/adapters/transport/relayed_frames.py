@@ -108,7 +108,7 @@ class RelayedRoutes(Routes):
 
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above, _LINGER_S)
-        note = f"{self._run} {settings.listen if settings.hub else ''}"
+        note = f"{self._run} {(settings.announced or settings.listen) if settings.hub else ''}"
         self._keys = PairKeys(settings.identity, settings.network, note.encode(), os.urandom)
         self._grants = Grants(self._keys)
         self._peers: dict[NodeId, _Peer] = {}
@@ -235,7 +235,9 @@ class RelayedRoutes(Routes):
             return
         peer.way = None
         peer.ask_at = time.monotonic() + peer.ask_again_s
-        peer.ask_again_s = min(2 * peer.ask_again_s, ASK_AGAIN_S_MAX)
+        # A request has 8 KB, and hundreds of members may be waiting for one busy hub.
+        longest_s = ASK_AGAIN_S_MAX * (1 if is_ping else max(1, len(self.settings.members) / 200))
+        peer.ask_again_s = min(2 * peer.ask_again_s, longest_s)
         if is_ping:
             peer.pings = (peer.pings or 0) + 1
             self._above.ping(node)

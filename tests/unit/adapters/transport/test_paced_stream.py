@@ -59,7 +59,7 @@ def test_the_window_follows_the_speed_of_the_peer():
             pair.one.tick()
         pair.carry()
         counts.append(pair.count_pieces())
-    assert counts == [4, 8, 16, 8, 9]
+    assert counts == [4, 8, 16, 10, 9], "early acknowledgements let two pieces pass before the window shrinks to 8"
 
 
 def test_an_earlier_release_gets_whole_messages():
