@@ -16,6 +16,7 @@ from quorate.model.device_profiles import DeviceProfile, profile_named
 from quorate.node.admission.certificate_renewal import Renewal
 from quorate.node.admission.client import call_authority
 from quorate.node.admission.listener import AdmissionListener
+from quorate.node.admission.shared_port import SharedPort
 from quorate.node.admission.trusted_authorities import TrustedAuthorities
 from quorate.node.config import REPLACED, NodeConfig
 from quorate.node.home import is_local
@@ -45,7 +46,10 @@ async def start(config: NodeConfig, node: Node) -> None:
         return await call_authority(address if desk == config.desk else desk, fingerprint, question)
 
     renewal = Renewal(node, certificates_of(config), TrustedAuthorities(node, trust_files_of(config), call))
-    listener = AdmissionListener(address, Path(config.home), partial(answer, authority)) if authority else None
+    listener = None
+    if authority:
+        shared = SharedPort(config.listen) if config.one_port else None
+        listener = AdmissionListener(address, Path(config.home), partial(answer, authority), shared=shared)
     if os.environ.get("QUORATE_TRACES"):
         _export_spans(node)
     await renewal.before_start()

@@ -91,6 +91,7 @@ def create(
     *,
     listen: str = "",
     public_host: str = "",
+    one_port: bool = False,
     extras: ExtraOptions = NO_EXTRAS,
     mainnet: bool = False,
     rules: RuleOptions = USUAL_RULES,
@@ -106,6 +107,8 @@ def create(
         HOST:PORT of this machine: IPv4, [IPv6] or a name. The next two ports are used too. Required.
     public_host
         The address or name that others connect to, for example behind forwarded ports (default: that of --listen).
+    one_port
+        Serve admission and traffic on the port of --listen alone, such as 443. Requires --hubs.
     mainnet
         Always rejected: there is no public main network.
     """
@@ -122,10 +125,14 @@ def create(
             field="listen",
             fix=fix,
         )
+    if one_port and not rules.hubs:
+        message = "one port is enough only if hubs relay the traffic between members"
+        raise errors.ContradictoryOptions(message, field="one-port", fix="add --hubs")
     founding = rules_of(rules.threshold, rules.reputation_gate, rules.draw_blocks, rules.fee_per_mille)._replace(
         validators=_has_validators(rules),
         consensus_key=rules.consensus_key,
         hubs=rules.hubs,
+        one_port=one_port,
         extras=replace(extras_of(extras.bucket, door=extras.tcp_listener()), runs_jobs=extras.runs_jobs),
         puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
     )
@@ -141,7 +148,10 @@ def create(
         render.say_json({"network": view.network, **where, **listener_json(home), "invitation": made.line})
         return 0
     render.say(f"network {view.network}")
-    render.say(f"others must reach TCP ports {addresses[0].port} to {addresses[-1].port} of {addresses[0].host}")
+    ports = f"port {addresses[0].port}" if one_port else f"ports {addresses[0].port} to {addresses[-1].port}"
+    render.say(f"others must reach TCP {ports} of {addresses[0].host}")
+    if one_port and founding.validators:
+        render.say(f"other validators must also reach port {addresses[-1].port}")
     say_listener(home)
     say_invitation(made)
     render.note("for each further operator: quorate network add HOST, or network invite; a vote needs three")

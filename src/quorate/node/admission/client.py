@@ -17,16 +17,19 @@ They agree on this by ALPN, which the handshake authenticates. Only releases bef
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
 import os
+import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
 from hmac import compare_digest
 from typing import TypeAlias, TypeVar
 
+from quorate.adapters.transport.https_proxy import Proxy, connect, connect_either, find_proxy
 from quorate.crypto.wrapping import SEAL_PUBLIC_BYTES, WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
 from quorate.errors import MalformedBytes, NoNetwork, NotAMember, QuorateError, WrongNetwork
-from quorate.model.addresses import parse_endpoint
+from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.model.admission import Welcome
 
 AskAuthority: TypeAlias = Callable[[bytes], Awaitable[bytes]]
@@ -44,6 +47,7 @@ PAUSES_S = (0.2, 1, 3)
 """Before each further attempt, if the admission endpoint has hung up. It does that when it has too many callers."""
 _LENGTH_BYTES = 4
 _T = TypeVar("_T")
+_Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 def framed(data: bytes) -> bytes:
@@ -102,12 +106,43 @@ async def first_answer(calls: Iterable[Awaitable[_T]]) -> _T:
 
 async def _call_once(address: str, fingerprint: bytes | None, question: bytes) -> bytes:
     endpoint = parse_endpoint(address, "desk")
+    proxy = find_proxy(endpoint.host)
+    reader, writer = await (_open_either(endpoint, fingerprint, proxy) if proxy else _open_tls(endpoint, fingerprint))
+    try:
+        async with asyncio.timeout(ANSWER_S):
+            if writer.get_extra_info("ssl_object").selected_alpn_protocol() == HYBRID_ALPN:
+                return await _ask_encrypted(reader, writer, question)
+            writer.write(framed(question))
+            return await read_framed(reader, Welcome.size_max)
+    finally:
+        writer.transport.abort()
+
+
+async def _open_either(endpoint: NodeAddress, fingerprint: bytes | None, proxy: Proxy) -> _Streams:
+    """Try the other way if the first does not lead to the authority: a firewall may accept what it then blocks."""
+    connection, way = await connect_either(endpoint, proxy, CONNECT_S)
+    try:
+        return await _open_tls(endpoint, fingerprint, connection)
+    except (OSError, WrongNetwork) as fault:
+        with contextlib.suppress(OSError, QuorateError):
+            return await _open_tls(endpoint, fingerprint, await connect(endpoint, None if way else proxy, CONNECT_S))
+        if way and isinstance(fault, (WrongNetwork, ssl.SSLError)):
+            raise proxy.build_inspection_error(endpoint) from None
+        raise
+
+
+async def _open_tls(
+    address: NodeAddress, fingerprint: bytes | None, connection: socket.socket | None = None
+) -> _Streams:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the fingerprint decides
     context.set_alpn_protocols([HYBRID_ALPN])
     async with asyncio.timeout(CONNECT_S):
-        reader, writer = await asyncio.open_connection(endpoint.host, endpoint.port, ssl=context)
+        if connection:
+            reader, writer = await asyncio.open_connection(sock=connection, ssl=context, server_hostname=address.host)
+        else:
+            reader, writer = await asyncio.open_connection(address.host, address.port, ssl=context)
     try:
         session = writer.get_extra_info("ssl_object")
         if session is None:
@@ -119,13 +154,10 @@ async def _call_once(address: str, fingerprint: bytes | None, question: bytes) -
                 field="hash",
                 fix="ask a governor to confirm the address and hash; quorate network desk prints both",
             )
-        async with asyncio.timeout(ANSWER_S):
-            if session.selected_alpn_protocol() == HYBRID_ALPN:
-                return await _ask_encrypted(reader, writer, question)
-            writer.write(framed(question))
-            return await read_framed(reader, Welcome.size_max)
-    finally:
+    except BaseException:
         writer.transport.abort()
+        raise
+    return reader, writer
 
 
 async def _ask_encrypted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, question: bytes) -> bytes:

@@ -25,6 +25,7 @@ from quorate.node.admission.client import (
     framed,
     read_framed,
 )
+from quorate.node.admission.shared_port import SharedPort
 
 ACCEPT_PAUSE_S = 0.005
 """Handshakes run on the node's event loop. With this pause, a flood leaves most of its time to jobs."""
@@ -43,7 +44,15 @@ USUAL_BOUNDS = AdmissionLimits()
 class AdmissionListener:
     """Takes the port when it is made, and raises PortTaken. `home` has the authority's certificate and key."""
 
-    def __init__(self, listen: str, home: Path, answer: AskAuthority, bounds: AdmissionLimits = USUAL_BOUNDS) -> None:
+    def __init__(
+        self,
+        listen: str,
+        home: Path,
+        answer: AskAuthority,
+        bounds: AdmissionLimits = USUAL_BOUNDS,
+        shared: SharedPort | None = None,
+    ) -> None:
+        self._shared = shared
         self._answer = answer
         self._bounds = bounds
         self._callers: dict[asyncio.Task[None], bytes] = {}
@@ -63,6 +72,8 @@ class AdmissionListener:
                 await asyncio.sleep(ACCEPT_PAUSE_S)
         finally:
             self._socket.close()
+            if self._shared:
+                self._shared.close()
             for caller in self._callers:
                 caller.cancel()
             await asyncio.gather(*self._callers, return_exceptions=True)
@@ -83,6 +94,8 @@ class AdmissionListener:
         reader, transport = asyncio.StreamReader(), None
         try:
             async with asyncio.timeout(self._bounds.question_s):
+                if self._shared and await self._shared.take_traffic(connection):
+                    return
                 transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
                     lambda: asyncio.StreamReaderProtocol(reader), connection, ssl=self._context
                 )

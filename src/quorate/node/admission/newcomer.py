@@ -7,9 +7,11 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+from quorate.adapters.transport.https_proxy import connect, find_proxy
 from quorate.crypto.digests import value_digest
 from quorate.crypto.tls_certificates import check_own_certificate, fingerprint_of
 from quorate.errors import WrongNetwork
+from quorate.model.addresses import parse_endpoint
 from quorate.model.admission import DeskTerms, Welcome
 from quorate.model.codec import decode, entry_in
 from quorate.model.desks import Desks
@@ -18,7 +20,7 @@ from quorate.model.network_membership import check_name
 from quorate.model.protocols import require_spoken
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
-from quorate.node.admission.client import AskAuthority, call_authority
+from quorate.node.admission.client import CONNECT_S, AskAuthority, call_authority
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import (
     ASK_FOR_ONE,
@@ -38,8 +40,22 @@ async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
 
     Save the keys first. After a WorldError or an interruption the newcomer may be a member without knowing it. It gets
     its welcome if it asks again with the same keys, even if the invitation is used up or has expired by then."""
+    await _require_way_for_traffic(invitation)
     ask = partial(call_authority, invitation.address, invitation.fingerprint)
     return await join_through(ask, invitation, newcomer, lambda: Millis(time.time_ns() // 1_000_000))
+
+
+async def _require_way_for_traffic(invitation: Invitation) -> None:
+    """Keep the invitation unspent if only a proxy reaches a network whose members connect to each other directly."""
+    endpoint = parse_endpoint(invitation.address, "desk")
+    proxy = find_proxy(endpoint.host)
+    if proxy is None or (await request_terms(invitation)).hubs:
+        return
+    try:
+        (await connect(endpoint, None, CONNECT_S)).close()
+    except OSError:
+        fix = "connect directly or through a VPN, or join a network that was created with --hubs"
+        raise proxy.build_error(f"is of no use, because the network at {endpoint} has no hubs", fix) from None
 
 
 async def request_terms(invitation: Invitation) -> DeskTerms:

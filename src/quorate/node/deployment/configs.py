@@ -26,7 +26,10 @@ KEEP_DAYS_MAX = 36_500
 UNCAPPED_DATA_BYTES = 1 << 50
 LEDGER_FOLDERS = ("sequencer", "validator")
 FOUNDERS_ROLES = ("requester", "authority")
-LATER_SETTINGS = ("hardware_enclave",)
+LATER_SETTINGS = (
+    "one_port",
+    "hardware_enclave",
+)
 """Release 0.2.0 refuses a file with one of these. They are written only when set, which keeps the way back open."""
 
 
@@ -190,6 +193,9 @@ def _on_loopback(home: Path) -> list[NodeConfig]:
 
 def _placed(path: Path) -> NodeConfig:
     config = load_config(path)
+    if config.one_port and not (config.hub and (path.parent.parent / "authority.key").exists()):
+        message = "only a hub with an admission endpoint can share its port"
+        raise InvalidField(message, field="one_port", fix=f"remove this setting from {path}")
     if config.listen_is_chosen:
         listen = choose_address(config)
         if not config.engine_listen:

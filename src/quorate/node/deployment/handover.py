@@ -37,6 +37,8 @@ def prepare_handover(home: Path, listen: str) -> None:
         config = replace(load_config(path), home=str(home))
         program = engine_for(None)
         address = str(parse_endpoint(listen, "listen")) if listen else config.engine_listen
+        if config.one_port:  # the sequencer listens on loopback, which other validators cannot reach
+            address = address or str(in_a_row(config.desk_listen or config.desk, 4)[3])
         address = address or str(in_a_row(config.listen, 3)[2])
         require_free(address, "choose another address with --listen")
         if not config.engine_listen:

@@ -47,7 +47,7 @@ from quorate.node.deployment.member_keys import identity_in, newcomer_in, tls_ke
 from quorate.node.deployment.processes import is_alive, recorded
 from quorate.node.home import start_command
 from quorate.node.home_format import write_format
-from quorate.node.listen_addresses import LOOPBACK, in_a_row, require_free
+from quorate.node.listen_addresses import LOOPBACK, in_a_row, kept_or_free, require_free
 from quorate.node.roles.authority import rules
 
 CREDITS_MICRO = 10**12
@@ -84,6 +84,7 @@ class Founding(NamedTuple):
     extras: Extras = NO_EXTRAS
     operators: tuple[str, ...] = ()
     """The operators of the first providers of a local network. The others are numbered."""
+    one_port: bool = False
 
 
 FOUNDING = Founding()
@@ -106,6 +107,9 @@ def placed(home: Path, listen: str, public_host: str, founding: Founding) -> tup
     names = ["validator" if founding.validators else "sequencer", "node"]
     own = in_a_row(listen, 1 + len(names) + founding.validators)
     mesh = own[1 : 1 + len(names)]
+    if founding.one_port:
+        own = [address for address in own if address not in mesh]
+        mesh = _choose_inner_addresses(mesh)
     public = [
         parse_endpoint(str(NodeAddress(public_host.strip("[]") or host, port)), "public-host") for host, port in own
     ]
@@ -115,17 +119,27 @@ def placed(home: Path, listen: str, public_host: str, founding: Founding) -> tup
             f"{public[0]} is a wildcard address, which other machines cannot connect to", field="listen", fix=fix
         )
     for address in own:
-        require_free(str(address), f"choose another --listen with {len(own)} free ports in a row")
+        row = "" if founding.one_port else f" with {len(own)} free ports in a row"
+        require_free(str(address), f"choose another --listen{row}")
     founding.extras.check("requester")
-    inner_host = {"0.0.0.0": LOOPBACK, "::": "::1"}.get(own[0].host, own[0].host)
+    inner_host = {"0.0.0.0": LOOPBACK, "::": "::1"}.get(mesh[0].host, mesh[0].host)
     dials = [str(NodeAddress(inner_host, port)) for _, port in mesh]
     desk_listen = str(own[0]) if public_host else ""
-    first = [replace(first_config(home, name), hub=founding.hubs, desk_listen=desk_listen) for name in names]
+    first = [
+        replace(first_config(home, name), hub=founding.hubs, one_port=founding.one_port, desk_listen=desk_listen)
+        for name in names
+    ]
     if founding.validators:
         from quorate.node.deployment.validator_keys import engine_for
 
         first[0] = replace(first[0], engine_listen=str(own[-1]), engine_program=engine_for(founding.consensus_key))
     return public, linked(first, str(public[0]), [str(one) for one in mesh], dials)
+
+
+def _choose_inner_addresses(usual: list[NodeAddress]) -> list[NodeAddress]:
+    """Return loopback addresses for the processes behind one port. The ports after 443 belong to other services."""
+    wanted = [f"{LOOPBACK}:{port if port >= 1024 else 7701 + place}" for place, (_, port) in enumerate(usual)]
+    return [parse_endpoint(address, "listen") for address in kept_or_free(LOOPBACK, wanted)]
 
 
 def require_no_network(home: Path) -> None:
