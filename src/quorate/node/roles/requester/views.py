@@ -36,6 +36,12 @@ from quorate.verify.methods import method_of
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
 
+def _list_drawn_offers(state: JobState) -> list[Digest]:
+    """Clients and receipts need only these offers, however many the roster names."""
+    drawn = list_drawn_members(state)
+    return [Digest(entry.offer) for entry in state.order if entry.provider in drawn]
+
+
 def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
     """The draws of jobs that wait for wrapped keys, with their evidence. Each roster, offer, key bundle and stamp is
     included once."""
@@ -46,7 +52,7 @@ def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
         assert state.roster is not None
         drawn.append(Draw(job=state.job_id, agreement=state.agreement_signed, escrow=state.escrow))
         rosters[state.terms.roster] = state.roster
-    named = dict.fromkeys(entry.offer for roster in rosters.values() for entry in roster.entries)
+    named = dict.fromkeys(offer for state in states for offer in _list_drawn_offers(state))
     offers = tuple(market.signed_offer(Digest(offer)) for offer in named)
     checkpoints = (signed for draw in drawn for signed in draw.escrow.checkpoints)
     evidence = (*(draw.agreement for draw in drawn), *checkpoints, *offers)
@@ -130,8 +136,7 @@ def receipt(
             fix="run the job again",
         )
     own = tuple(envelope_codec.sign(list_own_statements(state)))
-    drawn = list_drawn_members(state)
-    offers = tuple(market.signed_offer(entry.offer) for entry in state.roster.entries if entry.provider in drawn)
+    offers = tuple(map(market.signed_offer, _list_drawn_offers(state)))
     quoted = (*quoted_by(state), *own, *offers)
     bundle, proof = keys
     others = {item.signer for item in (*quoted, *(proof.replaced.checkpoints if proof else ()))} - {state.job.signer}
