@@ -99,7 +99,7 @@ def test_a_stall_of_the_requesters_disk_does_not_reject_a_job(monkeypatch: pytes
         job = await submit_until(world, "opening")
         await asyncio.sleep(OPEN_MS / 1000 + 2)
         works.set()
-        assert await world.result(job) == b"cba"
+        assert await asyncio.wait_for(world.result(job), 3) == b"cba"
 
     play(story, weather=STEADY, providers=3)
 
@@ -109,6 +109,6 @@ def test_a_pause_after_the_round_has_closed_does_not_reject_a_job() -> None:
         job = await submit_until(world, "opening")
         await asyncio.sleep(0.02)
         asyncio.get_running_loop().leap(OPEN_MS / 1000 + 2)
-        assert await world.result(job) == b"cba"
+        assert await asyncio.wait_for(world.result(job), 3) == b"cba"
 
     play(story, weather=STEADY, providers=3)

@@ -45,7 +45,7 @@ class RevealRoutes:
         return True
 
     def note_state(self, state: LeaseState, turn: Turn) -> None:
-        if state.stage != "opened" and turn.drop(self.strangers, state.agreement_id):
+        if state.stage != "opened" and turn.drop(self.strangers, state.agreement_id) is not None:
             turn.due[_ALARM, state.agreement_id] = lambda: None
 
     def _send_directly(self, key: bytes, turn: Turn) -> None:
