@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import logging
 import os
 import pickle
 import random
@@ -178,6 +179,7 @@ async def serve(plan: dict[str, Any], numbers: list[int]) -> None:
 
 
 if __name__ == "__main__":
+    logging.getLogger("quorate.adapters.transport.hubs").setLevel(logging.ERROR)  # each spoke warns of each lost hub
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     uvloop.run(serve(pickle.loads(Path(sys.argv[1]).read_bytes()), [int(word) for word in sys.argv[2:]]))
