@@ -90,7 +90,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     one_port: bool = False
     """Whether other machines reach this hub through the port of `desk`, and are not told of `listen`."""
     listen_is_chosen: bool = False
-    """Whether a joined node chooses `listen` itself, by the rules of `deployment/chosen_address.py`."""
+    """Whether a joined node chooses `listen` itself, by the rules of `chosen_address.py`."""
     region: str = "local"
     device_class: DeviceClass = "Gateway"
     device_profile: str = ""

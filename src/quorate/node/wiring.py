@@ -60,6 +60,7 @@ from quorate.node.admission.certificate_renewal import Certificates
 from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
 from quorate.node.admission.trusted_authorities import TrustFiles
 from quorate.node.bandwidth import bandwidth_of
+from quorate.node.chosen_address import AddressFollower
 from quorate.node.config import (
     BUCKET_KEY,
     CONSENT_S,
@@ -72,7 +73,6 @@ from quorate.node.config import (
     load_genesis,
     require_enclave_server,
 )
-from quorate.node.deployment.chosen_address import AddressFollower
 from quorate.node.home import is_local
 from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper

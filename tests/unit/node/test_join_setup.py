@@ -28,9 +28,10 @@ from quorate.model.addresses import parse_endpoint
 from quorate.model.admission_views import MemberState, MemberView
 from quorate.model.program import Program
 from quorate.model.voting_capacity import assess_voting
+from quorate.node import chosen_address
+from quorate.node.chosen_address import choose_address, choose_first_address
 from quorate.node.config import NodeConfig
-from quorate.node.deployment import chosen_address, control, saved_environment
-from quorate.node.deployment.chosen_address import choose_address, choose_first_address
+from quorate.node.deployment import control, saved_environment
 from quorate.node.deployment.configs import AS_BEFORE, configure, first_config, save_config
 from quorate.node.deployment.new_network import found, require_no_network
 from quorate.node.deployment.processes import Process, mark_started, record

@@ -28,8 +28,8 @@ from quorate.node.admission import newcomer
 from quorate.node.admission.desk_files import DESKS
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer
+from quorate.node.chosen_address import choose_first_address
 from quorate.node.config import NodeConfig, load_config, load_genesis
-from quorate.node.deployment.chosen_address import choose_first_address
 from quorate.node.deployment.configs import first_config, save_config
 from quorate.node.deployment.control import alone, disk_errors, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
