@@ -1,8 +1,8 @@
 """What does the same work cost among 60 real nodes, and among 20?
 
 One network of `tests/support/fleet.py` grows from the smaller size to the larger. It needs root and `wirefilter`.
-With `--partition`, half of the providers and one hub are then cut off three times while jobs go on.
-With `--released`, all nodes run release 0.5.0. Each figure is also printed on standard error as soon as it is known.
+Half of the providers and one hub are then cut off three times while jobs go on.
+With `--released`, all nodes run release 0.5.0, without partitions. Each figure is also printed on standard error.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ def measure_all(fleet: Fleet) -> list[Figure]:
     few, many = measure(fleet, FEW), measure(fleet, MANY)
     goals = {(JOB_ALONE, "KiB"): GROWTH_MAX, (JOB_ALONE, "CPU ms"): GROWTH_MAX}
     figures = [Figure(*key, many[key], f"{FEW} nodes", few[key], goals.get(key)) for key in many]
-    if "--partition" in sys.argv:
+    if not IS_RELEASED:
         figures += [measure_recovery(fleet, number + 1) for number in range(PARTITIONS)]
     fleet.check_payments()
     return figures

@@ -17,14 +17,15 @@ from tests.support.hosts import lacking
 from tests.support.meshes import HUBS, HubMesh, node, started, until
 from tests.support.ports import free_ports
 
-from quorate.adapters.transport import https_proxy, hub_dialer, hubs
-from quorate.adapters.transport.https_proxy import Proxy, connect, find_proxy
+from quorate.adapters.transport import hub_dialer, hubs
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.errors import NoNetwork
 from quorate.model.addresses import NodeAddress
 from quorate.node.admission import client
 from quorate.node.admission.listener import AdmissionLimits, AdmissionListener
 from quorate.node.admission.shared_port import SharedPort
+from quorate.sockets import https_proxy
+from quorate.sockets.https_proxy import Proxy, connect, find_proxy
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 

@@ -14,6 +14,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.soak.memory import SAMPLE_S, Memory
@@ -30,6 +31,8 @@ from tests.support.spread import PATIENCE_S, private
 import quorate
 
 BUYERS, JOB_PAUSE_S, WRITE_PAUSE_S = 3, 10, 2
+BATCH_JOBS, BATCH_PAUSE_S = 25, 3
+"""A node caches its last 1,000 jobs, so its memory can level off only after more than that."""
 NODES_MIN, NODES_MAX = 8, 64
 """In a larger network, a quote no longer lists every provider."""
 
@@ -95,6 +98,7 @@ class Soak:
         assert self.workload.write(PATIENCE_S), "the service accepts no write even without faults"
         for number in range(BUYERS):
             self._start(self.workload.run_job, JOB_PAUSE_S + number)
+        self._start(self._run_batch, BATCH_PAUSE_S)
         self._start(self.workload.write, WRITE_PAUSE_S)
         self._start(self.workload.find_replicas, REST_S)
         self._start(self.memory.sample, SAMPLE_S)
@@ -115,6 +119,10 @@ class Soak:
             thread.join(max(0, deadline - time.monotonic()))
             if thread.is_alive():
                 self.failures.append(f"A call in {thread.name} never returned.")
+
+    def _run_batch(self) -> None:
+        with ThreadPoolExecutor(BATCH_JOBS) as pool:
+            list(pool.map(lambda _: self.workload.run_job(), range(BATCH_JOBS)))
 
     def _play(self, one: Round) -> None:
         self.groups["replica"] = [host for host in self.fleet.providers if read_node_id(host) in self.workload.replicas]

@@ -7754,6 +7754,10 @@ export interface Verbs {
    */
   send_event: { takes: { body: Uint8Array }; gives: EventAnswer };
   /**
+   * Lists the same members without contacting any. Behind hubs, those not in use count as `unreachable`.
+   */
+  contacts: { takes: {  }; gives: ReadonlyArray<MemberView> };
+  /**
    * Deploy a signed contract. The response is sent once the ledger has recorded it.
    */
   deploy: { takes: { body: DeployOrder }; gives: ContractHead };

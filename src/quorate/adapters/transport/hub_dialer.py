@@ -11,12 +11,12 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from math import inf
 
-from quorate.adapters.transport.https_proxy import Proxy, connect, connect_either, find_proxy
 from quorate.adapters.transport.mesh_settings import MeshSettings
-from quorate.adapters.transport.socket_relay import relay
 from quorate.crypto.tls_certificates import certificates_in, issuer_among
 from quorate.errors import NoNetwork, QuorateError
 from quorate.model.addresses import NodeAddress, parse_endpoint
+from quorate.sockets.https_proxy import Proxy, connect, connect_either, find_proxy
+from quorate.sockets.socket_relay import relay
 
 _LOG = logging.getLogger(__name__)
 _CONNECT_S = 5.0

@@ -8,6 +8,7 @@ import logging
 import resource
 import secrets
 import time
+from collections import Counter
 from collections.abc import Mapping
 from math import inf
 
@@ -29,6 +30,8 @@ _SETTLE_S = 2.0
 """A link stands this long before the other one is given up."""
 _SHUN_S = 30.0
 """A spoke does not give up a link for a hub that failed it within this time."""
+_REDIAL_S_MAX = 3.0
+"""Each dial opens a whole session, so a hub that stays away is dialled less and less often."""
 _ABSENT_S = 0.4
 """Zenoh's routers can fail to send their declarations to a router that appears just after another one has left."""
 _CLOSING_S = 3.0
@@ -136,6 +139,7 @@ class SpokeRoutes(RelayedRoutes):
         self._found: dict[str, NodeId] = {}
         """Whose certificate an address showed. One hub may have several addresses."""
         self._failed_at: dict[str, float] = {}
+        self._failed_dials: Counter[str] = Counter()
         self._announced_at: dict[int, float] = {}
         """When each side was opened, or last showed the token of its hub."""
         self._empty_link_s = dict.fromkeys(SIDES, _EMPTY_LINK_S)
@@ -198,7 +202,9 @@ class SpokeRoutes(RelayedRoutes):
         if not await self._dialer.dial(
             address, lambda at: self._open(side, spoke_options(self.settings, at), str(side))
         ):
+            self._failed_dials[address] += 1
             return False
+        del self._failed_dials[address]
         self._changed_at = self._announced_at[side] = time.monotonic()
         while (good := await self._is_good(side, address)) and not self._should_move(side, address):
             await asyncio.sleep(_POLL_S)
@@ -249,7 +255,8 @@ class SpokeRoutes(RelayedRoutes):
 
     def _is_due(self, address: str) -> bool:
         is_stranger = address in self._found and self._found[address] not in self.settings.members
-        return time.monotonic() > self._failed_at.get(address, -inf) + (_SHUN_S if is_stranger else _POLL_S)
+        pause_s = min(_POLL_S * (1 + self._failed_dials[address] // 3), _REDIAL_S_MAX)
+        return time.monotonic() > self._failed_at.get(address, -inf) + (_SHUN_S if is_stranger else pause_s)
 
     def _is_taken(self, side: int, address: str) -> bool:
         other = self._using.get(1 - side, "")

@@ -15,7 +15,8 @@ from quorate.model.units import KIB, MIB
 
 PIECE_BYTES = 60 * KIB
 """With its headers, a piece fits into one batch of Zenoh, so no hub waits in the middle of it."""
-FIRST_WINDOW_BYTES = 2 * PIECE_BYTES
+FIRST_WINDOW_BYTES = 3 * PIECE_BYTES
+"""The assignment of a small script fits, so it needs no further round trip."""
 WINDOW_BYTES_MAX = 2 * MIB
 _PIECES_PER_ANSWER = 8
 _QUICK_TICKS = 2
@@ -118,7 +119,9 @@ class PacedStream(Stream):
             growth_bytes = PIECE_BYTES if self._is_near_limit else self._window_bytes
             self._window_bytes = min(WINDOW_BYTES_MAX, self._window_bytes + growth_bytes)
         self._unanswered_ticks = 0
-        if has_lost:
+        if has_lost and self._kept[0][0] != FrameKind.MESSAGE and self._piece_bytes() > PIECE_BYTES:
+            self.discard()  # the peer has gone back to a release that would refuse this piece for ever
+        elif has_lost:
             self._send_again(self._window_bytes)
 
     def _join(self, kind: int, piece: bytes) -> bytes | None:

@@ -68,6 +68,16 @@ async def revoke_invitation(handler: AuthorityRole, caller: Caller, request: Inv
 async def members(handler: Node, caller: Caller, request: None) -> list[MemberView]:
     """Lists the members that this node knows, including removed ones."""
     await handler.contacts.look_for(handler.members.ids)
+    return _list_members(handler)
+
+
+@EVERY_NODE.endpoint("GET", "/v1/contacts", Scope.SIGNED_IN)
+async def contacts(handler: Node, caller: Caller, request: None) -> list[MemberView]:
+    """Lists the same members without contacting any. Behind hubs, those not in use count as `unreachable`."""
+    return _list_members(handler)
+
+
+def _list_members(handler: Node) -> list[MemberView]:
     reached, states = handler.peers(), dict[bytes, MemberState]()
     for peer in handler.members.ids:
         if (service := handler.presence.service_of(peer)) == "left" or peer in reached:

@@ -20,7 +20,8 @@ def request_voting() -> VotingCapacity | None:
     """Count the operators that this machine's node knows. Return None if it does not respond, because the command
     that reports this has already done its work."""
     try:
-        return assess_voting_here(foreground.ask(admission.members, None))
+        # Otherwise each newcomer would exchange keys with every member.
+        return assess_voting_here(foreground.ask(admission.contacts, None))
     except errors.QuorateError:
         return None
 

@@ -26,11 +26,11 @@ from collections.abc import Awaitable, Callable, Iterable
 from hmac import compare_digest
 from typing import TypeAlias, TypeVar
 
-from quorate.adapters.transport.https_proxy import Proxy, connect, connect_either, find_proxy
 from quorate.crypto.wrapping import SEAL_PUBLIC_BYTES, WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
 from quorate.errors import MalformedBytes, NoNetwork, NotAMember, QuorateError, WrongNetwork
 from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.model.admission import Welcome
+from quorate.sockets.https_proxy import Proxy, connect, connect_either, find_proxy
 
 AskAuthority: TypeAlias = Callable[[bytes], Awaitable[bytes]]
 """Takes a question to the admission endpoint, and returns its answer. Raises WorldError if the question may be asked

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from quorate.adapters.transport.https_proxy import connect, find_proxy
 from quorate.crypto.digests import value_digest
 from quorate.crypto.tls_certificates import check_own_certificate, fingerprint_of
 from quorate.errors import WrongNetwork
@@ -30,6 +29,7 @@ from quorate.node.admission.requests import (
     check_uninvited,
     read_answer,
 )
+from quorate.sockets.https_proxy import connect, find_proxy
 
 TRIES_AT_ONCE = 20_000
 """After so many tries of the puzzle, Ctrl-C gets its turn."""

@@ -10,11 +10,11 @@ import asyncio
 import contextlib
 import socket
 
-from quorate.adapters.transport.https_proxy import connect
-from quorate.adapters.transport.socket_relay import IDLE_S, relay
 from quorate.model.addresses import parse_endpoint
 from quorate.model.network_membership import MEMBERS_MAX
 from quorate.node.admission.client import HYBRID_ALPN
+from quorate.sockets.https_proxy import connect
+from quorate.sockets.socket_relay import IDLE_S, relay
 
 _HEADER_BYTES = 5
 _RECORD_BYTES_MAX = 16_384

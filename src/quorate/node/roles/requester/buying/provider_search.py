@@ -36,6 +36,9 @@ RENEW_MS = 600_000
 LOOK_MS, CALL_EVERY_MS = 5_000, 60_000
 CALLS_A_SECOND_MAX = 8
 """Any member can make a node ask everybody, by greeting it."""
+PAUSE_MS_PER_MEMBER = 30
+UNPAUSED_MEMBERS_MAX = 16
+"""Among more members, such questions are spaced out, because dozens greet the node at the end of a partition."""
 ARRIVE_MS, ARRIVE_LOOK_S = 1_500, 0.005
 SEARCHES_MAX = 256
 RUNNING_MAX = 8
@@ -94,12 +97,18 @@ class Finder:
             search = self._begin(Wanted(ANY), partial(self._market.lacking, Wanted(ANY)))
             if self._market.lacking(Wanted(ANY)):
                 self._next_search.set(Millis(max(search.again_ms, now + AGAIN_MS_MIN)))
-        elif len(self._calls_ms) == CALLS_A_SECOND_MAX and now < self._calls_ms[0] + 1_000:
-            self._next_search.set(Millis(self._calls_ms[0] + 1_000))
+        elif now < (allowed_ms := self._find_next_call_ms()):
+            self._next_search.set(Millis(allowed_ms))
         elif now >= self._call_ms or self._offers.is_ledger_silent:
             self._call_ms = now + CALL_EVERY_MS
             self._calls_ms.append(now)
             self._node.spawn_contained(self._node.node_id, self._call_everybody())
+
+    def _find_next_call_ms(self) -> int:
+        count = len(self._node.members.ids)
+        if self._calls_ms and count > UNPAUSED_MEMBERS_MAX:
+            return self._calls_ms[-1] + PAUSE_MS_PER_MEMBER * count
+        return self._calls_ms[0] + 1_000 if len(self._calls_ms) == CALLS_A_SECOND_MAX else 0
 
     async def _call_everybody(self) -> None:
         await self._node.discovery.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
