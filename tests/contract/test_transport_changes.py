@@ -383,6 +383,8 @@ async def test_among_many_members_a_spoke_follows_only_the_peers_in_use(
     assert node(2) not in opened[1].peers()
     await until(lambda: not any([opened[1].follow(node(2)), opened[1].follow(node(3))]))
     assert opened[1].peers() == nodes(0, 2, HUBS[0])
+    monkeypatch.setattr("quorate.adapters.transport.hubs.IN_USE_S", 0)
+    assert not opened[1].follow(node(3)), "an absent member is not awaited again"
 
 
 async def test_a_hub_can_neither_read_nor_forge_nor_repeat(opened: Opened, tmp_path: Path) -> None:

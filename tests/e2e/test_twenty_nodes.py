@@ -15,6 +15,7 @@ def test_twenty_nodes_work_before_during_and_after_a_partition() -> None:
             fleet = Fleet(lan)
             fleet.grow_to(20)
             fleet.work(3)
+            assert "peers    3;" in fleet.providers[-1].quorate("node", "status"), "a provider meets only the hubs"
             with fleet.partitioned():
                 fleet.work(3)
             fleet.work(1, replicas=10)  # more than either side has

@@ -32,8 +32,9 @@ import quorate
 
 BUYERS, JOB_PAUSE_S, WRITE_PAUSE_S = 3, 10, 2
 BATCH_JOBS, BATCH_PAUSE_S = 25, 3
-"""A node caches its last 1,000 jobs, so its memory can level off only after more than that."""
-NODES_MIN, NODES_MAX = 8, 64
+"""A node caches its last 1,000 jobs, so its memory can level off only after more than that. Batches therefore go to
+three *busy* providers, which no fault restarts. The other jobs go to everybody."""
+NODES_MIN, NODES_MAX = 10, 64
 """In a larger network, a quote no longer lists every provider."""
 
 
@@ -46,7 +47,8 @@ def build_fleet(lan: Lan, nodes: int) -> tuple[Fleet, dict[str, list[Host]]]:
     fleet.founder.quorate("node", "start")
     hub, proxied, *others = [fleet.add_host() for _ in range(nodes - FOUNDERS_NODES)]
     groups = {"founder": [fleet.founder], "hub": [hub], "proxied": [proxied], "released": others[1::4]}
-    groups["current"] = [host for host in others if host not in groups["released"]]
+    upgraded = [host for host in others if host not in groups["released"]]
+    groups |= {"busy": upgraded[:3], "current": upgraded[3:]}
     for host in groups["released"]:
         host.python = released
     endpoints = [f"{fleet.founder.address}:{port}" for port in (7700, 7701, 7702)]
@@ -65,6 +67,9 @@ class Soak:
         self.memory = Memory(self.hosts, lan.folder / "memory.tsv")
         self.failures: list[str] = []
         self._faults = 0
+        busy = set(map(read_node_id, self.groups["busy"]))
+        with quorate.connect(self.fleet.founder.home) as client:
+            self._busy_operators = tuple(member.operator for member in client.members() if member.id in busy)
         self._threads: list[threading.Thread] = []
         self._cpu_s = self._read_cpu_s()
         self._stop = threading.Event()
@@ -122,7 +127,7 @@ class Soak:
 
     def _run_batch(self) -> None:
         with ThreadPoolExecutor(BATCH_JOBS) as pool:
-            list(pool.map(lambda _: self.workload.run_job(), range(BATCH_JOBS)))
+            list(pool.map(lambda _: self.workload.run_job(self._busy_operators), range(BATCH_JOBS)))
 
     def _play(self, one: Round) -> None:
         self.groups["replica"] = [host for host in self.fleet.providers if read_node_id(host) in self.workload.replicas]
@@ -133,6 +138,7 @@ class Soak:
         with contextlib.ExitStack() as repairs:
             for fault in one.faults:
                 hosts = [host for host in self.groups[fault.group] if host not in victims]
+                hosts = [host for host in hosts if host not in self.groups["busy"]] or hosts
                 victims.append(hosts[fault.draw % len(hosts)])
                 LOG.debug("FAULT: %s %s (%s) for %d s", fault.kind, victims[-1].name, fault.group, one.span_s)
             # Repairs run in reverse. The founder's must come first, because starting a member waits for the ledger.

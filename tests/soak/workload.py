@@ -70,10 +70,10 @@ class Workload:
                 return None
             time.sleep(3)
 
-    def run_job(self) -> bool:
+    def run_job(self, operators: tuple[str, ...] = ()) -> bool:
         """Submit a job with an idempotency key, and return whether it has completed in time."""
         key = f"job-{next(self._numbers)}"
-        draft = private(key.encode())
+        draft = private(key.encode(), operators=operators)
         job = self._attempt("submit", lambda client: client.submit(draft, key), PATIENCE_S)
         if job is None:
             return False

@@ -23,9 +23,11 @@ def join(host: Host, line: str, *options: str) -> Host:
     return host
 
 
-def private(given: bytes, replicas: int = 3, threshold: int = 0) -> Draft:
+def private(given: bytes, replicas: int = 3, threshold: int = 0, operators: tuple[str, ...] = ()) -> Draft:
     """A job that writes its input backwards. By default all replicas have to agree."""
     job = Job.builder().wasm(guests.REVERSE).private_input(given).with_ownership_proof().timeouts(match_ms=120_000)
+    if operators:
+        job = job.operators(*operators)
     if replicas == 1:
         return job.proof("trust").build()
     return job.replication(replicas).proof("quorum", threshold=threshold or replicas).build()

@@ -22,6 +22,7 @@ from quorate.api import rest
 from quorate.api.endpoints.access import REGISTRY
 from quorate.api.endpoints.operations import BACKUPS
 from quorate.api.handlers import handlers_of
+from quorate.api.memory_release import release_memory_regularly
 from quorate.api.products import PLUGINS
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
@@ -58,11 +59,12 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
         sequencer.on_handed_over = handed_over.set
     if change:
         change(node)
-    # There is almost no cyclic garbage here. Searching for it often would cost more than the jobs themselves.
+    # Searching for cyclic garbage as often as usual would cost more than the jobs themselves.
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
     gc.enable()
     await start(config, node)
+    node.spawn(release_memory_regularly())
     handlers = handlers_of(node)
     if config.name == "node":
         handlers[BACKUPS] = BackupStore(config, node, stop.set)

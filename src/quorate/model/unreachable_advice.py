@@ -3,7 +3,9 @@
 UNREACHABLE = "unreachable"
 """The rule of matching that leaves them out."""
 NO_PROVIDERS = "no provider has a standing offer; fix: quorate network invite at a governor; a vote needs three"
-NAT_ADVICE = "two machines behind two NATs cannot connect, so put them and the ledger into WireGuard or Tailscale"
+NAT_ADVICE = (
+    "two machines behind two NATs cannot connect without hubs, so put them and the ledger into WireGuard or Tailscale"
+)
 
 
 def out_of_reach(count: int) -> str:

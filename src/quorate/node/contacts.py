@@ -19,6 +19,8 @@ _Nodes = frozenset[NodeId]
 FOLLOW_AGAIN_MS = 60_000
 LENDERS_MAX = 16
 _POLL_S = 0.05
+_GREETING_S = 0.7
+"""Within this time, a new peer says whether it takes work."""
 
 
 class Contacts:
@@ -73,8 +75,12 @@ class Contacts:
 
     async def look_for(self, members: Collection[NodeId]) -> None:
         """Wait until `peers` is right about these members. That takes some seconds if a stranger is absent."""
+        has_met_strangers = False
         while members := [one for one in members if self._transport.follow(one)]:
+            has_met_strangers = True
             await asyncio.sleep(_POLL_S)
+        if has_met_strangers:
+            await asyncio.sleep(_GREETING_S)
 
     async def look_for_lenders(self, first: Collection[NodeId] = ()) -> None:
         """Look for some providers that may have a package. The oldest are the most likely to."""

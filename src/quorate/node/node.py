@@ -474,7 +474,8 @@ class Node:
             self.skewed.clear()
             fresh = self.peers()
         if fresh:
-            self.put(lambda turn: self._greet(self.to_notify(fresh), turn))
+            # A peer that gets no greeting takes this node for one that serves.
+            self.put(lambda turn: self._greet(self.to_notify(fresh) if self.drain.takes_work else sorted(fresh), turn))
 
     def _greet(self, peers: Iterable[NodeId], turn: Turn) -> None:
         hello = self.hello()

@@ -12,7 +12,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from quorate import errors
-from quorate.bundle.code_files import is_code
+from quorate.bundle.code_files import is_code, is_never_withheld
 from quorate.bundle.format import STDIN, WITHHELD_STDOUT, InputFile, NativeRuntime, RunReport, StepFiles
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
@@ -218,7 +218,9 @@ class BundleContents:
         if STDOUT in answers:
             self._withhold_stdout()
         self._answered |= self._withheld_outputs - earlier
-        self._withhold_inputs([path for path in self._inputs if is_among(name_of(path), answers) and not is_code(path)])
+        covered = [path for path in self._inputs if is_among(name_of(path), answers)]
+        # Code that is private by its own name stops the command later, instead of becoming public.
+        self._withhold_inputs([one for one in covered if name_of(one) in answers or not is_never_withheld(one, ())])
         if self.private:
             self.log = None
 

@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from quorate.bundle.code_files import is_never_withheld
+from quorate.bundle.format import STDOUT
 from quorate.errors import QuorateError, UserError
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
@@ -98,7 +99,7 @@ def save_before_run(withhold: Sequence[str], progress: Progress) -> None:
 
     A name that is no file may be misspelled, and code may be refused. Those are saved only if the run accepts them.
     """
-    places = [place for name in withhold if os.path.lexists(place := Path(_normalize(name)))]
+    places = [Path(name) for name in map(_normalize, withhold) if name == STDOUT or os.path.lexists(name)]
     save_withheld([str(place) for place in places if not _has_code(place)], (), progress)
 
 

@@ -216,6 +216,12 @@ def test_an_output_derives_through_a_file_that_was_removed_later():
     assert list_derived((), {"raw"}, ["a", "b"]) == ["a", "b"]
 
 
+def test_a_private_output_does_not_become_public_as_code():
+    write({"quorate.toml": 'private-outputs = ["rows.py"]'})
+    with pytest.raises(PolicyRefused, match=r"rows\.py is code"):
+        check(inputs={"rows.py": b"ROWS = [7]"})
+
+
 def test_a_damaged_file_of_decisions_stops_the_bundle():
     write({"quorate.toml": '<<<<<<< HEAD\nwithhold = ["raw"]\n'})
     with pytest.raises(BadText):

@@ -168,3 +168,11 @@ def test_long_numbers_and_common_names_identify_people():
 def test_a_table_in_json_may_have_escaped_emoji():
     table = json.dumps([{"id": one, "remark": f"\U0001f600 {one}\ud83d"} for one in IDS]).encode()
     assert LeakSearch({"t.json": table}).search([("a", pickle.dumps(IDS))], ["a"]).leaks
+
+
+def test_some_of_many_numeric_identifiers_are_told_from_other_numbers():
+    dice = random.Random(1)
+    numbers = dice.sample(range(10_000, 100_000), 3000)
+    index = index_of(patient_id=sorted(numbers))
+    assert find("".join(f"{number},{dice.random()}\n" for number in numbers[:300]).encode(), index)
+    assert not find("".join(f"{dice.randrange(100_000)},{dice.random()}\n" for _ in range(3000)).encode(), index)

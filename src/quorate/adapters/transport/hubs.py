@@ -152,11 +152,15 @@ class SpokeRoutes(RelayedRoutes):
         if not self.admits(peer):
             return
         now = time.monotonic()
-        if not self._is_in_use(peer):
+        if not self._is_in_use(peer) and not self._is_known_absent(peer):
             self._followed_since[peer] = now
         self._used_at[peer] = now
         for session in self._sessions.values():
             session.follow(peer)
+
+    def _is_known_absent(self, peer: NodeId) -> bool:
+        has_token = peer in self._peers and self._peers[peer].tokens
+        return not has_token and any(session.follows(peer) for session in self._sessions.values())
 
     def is_awaited(self, peer: NodeId) -> bool:
         has_token = peer in self._peers and self._peers[peer].tokens

@@ -3,7 +3,7 @@
 Messages and ranges of blobs travel in a `Stream` for each peer and channel. `Routes` carry its frames, directly or
 through hubs, and prove their sender. While a peer counts as reachable, its messages arrive once and in order, also if a
 session is reopened or a hub dies in between. Some may be lost only if more than 32 MiB wait for one peer, or 256 MiB
-for all.
+for all, or if the peer goes back to a release before 0.6.0.
 """
 
 from __future__ import annotations

@@ -185,6 +185,9 @@ class Session:
             self._followed.add(node)
             self._finding.submit(self._follow, node)
 
+    def follows(self, node: NodeId) -> bool:
+        return node in self._followed
+
     def _follow(self, node: NodeId | None) -> None:
         # By default, Zenoh would start a Python thread for the callback.
         on_token: Any = zenoh.handlers.Callback(self._on_token, indirect=False)

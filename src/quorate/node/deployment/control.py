@@ -295,7 +295,7 @@ def trouble_of(home: Path, view: NodeView | None, *, is_starting: bool = False) 
     fix = (
         f"see {home / 'node' / 'log.txt'}"
         if view.peers
-        else f"check that the node can reach {addresses} and is still a member"
+        else f"check that the node can reach {addresses} and is still a member; node/log.txt may name the cause"
     )
     message = f"the node is running, but is still waiting for {view.waits_for}"
     for problem in view.problems[:1]:

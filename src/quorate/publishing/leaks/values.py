@@ -42,6 +42,7 @@ _SCATTERED_VALUES = 40
 _SCATTERED_TABLES_MAX = 8
 _BINARY_FORMS = ("<d", ">d", "<f", ">f", "<q", "<i", ">i", "<h", "<b", "<B")
 _TEXT_FORMS = (",", ", ", " ", "\n", ".0,", ".0, ")
+_WHOLE_NUMBER = re.compile(rb"(?<![\d.])\d++(?!\.0*[1-9])")
 _NUMBER = re.compile(rb"-?\d++(?:\.\d++)?(?:e[-+]?\d++)?")
 
 
@@ -69,6 +70,9 @@ class _Probe(ABC):
 
     @abstractmethod
     def list_patterns(self) -> Iterator[bytes]: ...
+
+    def accepts(self, pattern: int, block: bytes, start: int) -> bool:
+        return True
 
     def proves_alone(self, pattern: int, block: bytes, start: int) -> bool:
         """Return whether the bytes around one match show a leak."""
@@ -99,7 +103,11 @@ class _Identifiers(_Probe):
         first = [(text.decode(), row) for text, row in islice(found.items(), 200)]
         is_distinctive = sample.has_codes or (sample.names_people and all(" " in text for text, _ in first[:5]))
         self._needed = 3 if is_distinctive else max(10, len(found) // 2)
-        self._chance = len(found) * sum(_estimate_chance(text) for text, _ in first) / max(1, len(first))
+        self._are_numbers = sample.is_numeric
+        self._matches_per_byte = 8 * len(found) * sum(_estimate_chance(text) for text, _ in first) / max(1, len(first))
+        """So many matches are put down to chance, with a margin."""
+        if self._are_numbers:  # at worst, the file is a list of other numbers from the same range
+            self._matches_per_byte = 2 * len(found) / (max(sample.numbers) - min(sample.numbers)) / (cell_bytes + 1)
         for text, row in first:
             found[json.dumps(text)[1:-1].encode()] = row
             found |= {text.encode(form, "replace"): row for form in ("cp1252", "utf-16-le", "utf-32-le")}
@@ -109,6 +117,13 @@ class _Identifiers(_Probe):
 
     def list_patterns(self) -> Iterator[bytes]:
         return iter(self._patterns)
+
+    def accepts(self, pattern: int, block: bytes, start: int) -> bool:
+        """A number does not count as a part of a longer one."""
+        if not self._are_numbers:
+            return True
+        whole = _WHOLE_NUMBER.match(block, start)
+        return whole is not None and whole[0] == self._patterns[pattern]
 
     def proves_alone(self, pattern: int, block: bytes, start: int) -> bool:
         """One identifier counts if most of its row stands beside it, as when a program prints that row downwards."""
@@ -120,14 +135,12 @@ class _Identifiers(_Probe):
         return len(present) >= max(3, 0.75 * len(others))
 
     def proves_together(self, patterns: set[int], searched_bytes: int) -> bool:
-        by_chance = min(8 * self._chance * searched_bytes, self.count)
+        by_chance = min(self._matches_per_byte * searched_bytes, self.count)
         return len(patterns) >= self._needed + round(by_chance)
 
 
 def _estimate_chance(text: str) -> float:
     """Return the chance that the text begins at a given byte of unrelated numbers, digests or Base64."""
-    if text.isdigit():
-        return float(10 ** -len(text))
     return float((16 if re.fullmatch("[-0-9a-f. ]+", text) else 64) ** -len(text))
 
 
@@ -309,6 +322,8 @@ class ValueIndex:
                 index = bisect_right(self._starts, number) - 1
                 probe = self._probes[index]
                 pattern = number - self._starts[index]
+                if not probe.accepts(pattern, block, start):
+                    continue
                 if len(found[probe]) < probe.examined_max and probe.proves_alone(pattern, block, start):
                     return SearchResult(probe.leak, is_complete=False)
                 found[probe].add(pattern)

@@ -164,12 +164,12 @@ class JobCopies:
 
     def _is_worth_retry(self, state: JobState) -> bool:
         others = _collect_members(state) - {self._node.node_id}
-        patience_ms = COPY_DAYS * DAY_MS if others.isdisjoint(self._node.peers()) else RETRY_REFUSED_MS
+        patience_ms = COPY_DAYS * DAY_MS if not self._node.contacts.list_reachable(others) else RETRY_REFUSED_MS
         return bool(others) and state.stage == "done" and self._node.now() < state.ended_ms + patience_ms
 
     def _choose_provider(self, state: JobState) -> NodeId | None:
         node = self._node
-        reached = _collect_members(state) & node.peers() - {node.node_id}
+        reached = set(node.contacts.list_reachable(_collect_members(state)))
         willing = {one for one in reached if self._refused_until_ms.get(one, 0) <= node.now()}
         # A member that has dropped out of the job is likely to be silent now too.
         return min(willing & {slot.member for slot in state.current.live if slot.opening} or willing, default=None)
@@ -350,7 +350,7 @@ class JobCopies:
             text = f"the jobs of {state.job.signer.hex()[:8]} come back if that key joins {tenant} within two days"
             self._node.fault_log.write(logging.WARNING, "job copies", text, kind=text)
             return False
-        members = sorted(_collect_members(state) & self._node.peers())
+        members = sorted(self._node.contacts.list_reachable(_collect_members(state)))
         if self._is_lost(state) and provider in list_early_holders(state):
             # The job continues only once its result is here, so that it cannot time out after it was paid.
             body = collect_reveals(state.current)[provider].body
