@@ -236,6 +236,7 @@ ROWS = {
     "evm_receipt": of_job("results:read")._replace(own="InvalidField", owner="InvalidField"),
     "evm_refutation": of_job("jobs:read")._replace(own="InvalidField", owner="InvalidField"),
     "score_feed": plain("signed-in"),
+    "contacts": plain("signed-in"),
     "own_machine": plain("jobs:read"),
     "spot_checked": of_job("jobs:submit")._replace(own="InvalidField", owner="InvalidField"),
     "cancel": of_job("jobs:cancel"),

@@ -7,10 +7,11 @@ from collections.abc import Callable
 import msgspec
 
 from quorate.execute.functions.added.names import find_model
-from quorate.jobs.requester.state import JobState
+from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.timeouts import overstates_time
 from quorate.market.local_reputation import GATE, Experience, Lesson, VoteHistory, score_histories
 from quorate.model.job import JobCore
+from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
@@ -38,6 +39,7 @@ class LocalReputation:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._known: dict[tuple[str, str], Experience] = {}
+        self._absence_counted_ms: dict[NodeId, int] = {}
 
     def restore(self) -> None:
         for _, row in self._node.ports.store.scan(ROWS):
@@ -67,7 +69,7 @@ class LocalReputation:
     def job_ended(self, state: JobState, turn: Turn) -> None:
         """Learn from the members of a job, unless its user has named them, and so could have one outvoted."""
         core = state.value.core
-        lessons = [] if core.demands.operators else _list_lessons(state)
+        lessons = [] if core.demands.operators else _list_lessons(state, self._is_new_absence)
         if not core.program.may_split:
             for operator, lesson in lessons:
                 self.learn(operator, core.program.kind, lesson, turn)
@@ -79,6 +81,13 @@ class LocalReputation:
             self._node.expiry_index.use([(HISTORIES, _build_key(core))], YEAR_DAYS)
             turn.saves_side_rows = True
 
+    def _is_new_absence(self, slot: Slot) -> bool:
+        """Count the jobs that a member misses together as one. A nap during a batch must not bar it for days."""
+        if slot.assigned_ms <= self._absence_counted_ms.get(slot.member, -1):
+            return False
+        self._absence_counted_ms[slot.member] = self._node.now()
+        return True
+
     def _load_histories(self, core: JobCore) -> dict[str, VoteHistory]:
         row = self._node.expiry_index.rows.load(HISTORIES, _build_key(core))
         return unpack(row, _Histories).operators if row else {}
@@ -88,7 +97,7 @@ def _build_key(core: JobCore) -> bytes:
     return core.requester + core.program.kind.encode()
 
 
-def _list_lessons(state: JobState) -> list[tuple[str, Lesson]]:
+def _list_lessons(state: JobState, is_new_absence: Callable[[Slot], bool]) -> list[tuple[str, Lesson]]:
     """Return the operator of each member of an ended job, with what the job shows about it."""
     program = state.value.core.program
     slots = [slot for past in state.rounds for slot in past.slots]
@@ -104,6 +113,8 @@ def _list_lessons(state: JobState) -> list[tuple[str, Lesson]]:
     is_timed = not bills_sound(program.function)
     lessons: list[tuple[str, Lesson]] = []
     for slot in slots:
+        if slot.opening is None and not is_new_absence(slot):
+            continue
         vote = votes.get(slot.member)
         lesson: Lesson = "failed" if vote is None else "good" if vote == expected else "wrong"
         if lesson == "good" and is_timed and overstates_time(slot):
