@@ -112,3 +112,17 @@ def test_a_pause_after_the_round_has_closed_does_not_reject_a_job() -> None:
         assert await asyncio.wait_for(world.result(job), 3) == b"cba"
 
     play(story, weather=STEADY, providers=3)
+
+
+def test_the_jobs_that_a_provider_misses_together_cost_it_one_failure() -> None:
+    async def story(world: World) -> None:
+        await asyncio.sleep(5)
+        experience = world.nodes[0].role.experience
+        await world.computers["p00"].kill()  # it is still drawn for some seconds
+        jobs = await asyncio.gather(*(world.submit(world.draft(b"%d" % number)) for number in range(20)))
+        for job in jobs:
+            await world.result(job)
+        await asyncio.sleep(60)
+        assert experience.score("operator-0", "wasm") == 4_500
+
+    play(story, weather=STEADY, providers=4)
