@@ -8,7 +8,7 @@ from _measure import ROOT, Figure, report, sized
 
 sys.path.insert(0, str(ROOT))
 
-from tests.world.job_traffic import count_delays, measure_kib
+from tests.world.job_traffic import DRAWS, count_delays, measure_kib
 
 FEW = sized(20, 5)
 MANY = sized(60, 8)
@@ -16,13 +16,13 @@ JOBS = sized(30, 3)
 METHOD = (
     "Simulated nodes run sealed jobs with three votes, real signatures, and copies of the ledger and of jobs. Bytes "
     "are those of all envelopes between nodes, for the first jobs of a network whose providers are strangers to each "
-    "other. The counts do not depend on the machine."
+    f"other. A batch is the mean of {DRAWS} draws. The counts do not depend on the machine."
 )
 
 
 def main() -> None:
-    alone = [measure_kib(nodes, 1) for nodes in (FEW, MANY)]
-    batch = [measure_kib(nodes, JOBS) for nodes in (FEW, MANY)]
+    alone = [measure_kib(nodes, 1, 1) for nodes in (FEW, MANY)]
+    batch = [measure_kib(nodes, JOBS, sized(DRAWS)) for nodes in (FEW, MANY)]
     figures = [Figure(f"One of {JOBS} jobs among {FEW} nodes", "KiB", batch[0], "the aim", 220, at_most=1)]
     for name, (few, many) in ((f"One of {JOBS} jobs", batch), ("A job alone", alone)):
         figures.append(Figure(f"{name} among {MANY} nodes", "KiB", many, f"{FEW} nodes", few, at_most=1.2))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import ExitStack
+from statistics import fmean
 from typing import Any
 from unittest.mock import patch
 
@@ -16,6 +17,7 @@ from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.units import NodeId
 
 KEEPERS_READY_S = 5
+DRAWS = 5
 
 
 def build_weather(least_ms: int, most_ms: int) -> Weather:
@@ -57,7 +59,12 @@ def count_delays(
     return tuple(round((far - near) / 0.05) for near, far in zip(*took_s, strict=True))
 
 
-def measure_kib(nodes: int, jobs: int) -> float:
+def measure_kib(nodes: int, jobs: int, draws: int = DRAWS) -> float:
+    """Return the mean of several batches, because one differs from it by 2 %, depending on whom its jobs draw."""
+    return fmean(_measure_batch(nodes, jobs, seed) for seed in range(1, draws + 1))
+
+
+def _measure_batch(nodes: int, jobs: int, seed: int) -> float:
     """Return the KiB that all nodes send for each job of one batch. Signatures have their real size."""
     sizes = []
     generate = Identity.generate
@@ -83,5 +90,5 @@ def measure_kib(nodes: int, jobs: int) -> float:
         ExitStack() as cleanup,
     ):
         cleanup.callback(genesis.identity_of.cache_clear)
-        play(story, weather=build_weather(1, 20), providers=nodes - 2, nodes=1, copies=True)
+        play(story, seed=seed, weather=build_weather(1, 20), providers=nodes - 2, nodes=1, copies=True)
     return sum(sizes) / 1024 / jobs
