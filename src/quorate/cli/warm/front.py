@@ -12,7 +12,6 @@ from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
-from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.node.home import WARM, has_listener, has_todays_format, home_path
 
 TYPE_CHECKING = False
@@ -79,8 +78,14 @@ def _runs_here(words: list[str]) -> bool:
         return words[0] == PUBLISH
     # Only the fork knows which options take a value. A word that follows no option is surely not one.
     end = next((at for at in range(1, len(words)) if "-" not in (words[at - 1][:1], words[at][:1])), None)
-    is_saved = "--save" in words[:end] or (end is None and os.path.lexists(SAVED_COMMAND_FILE))
+    is_saved = "--save" in words[:end] or (end is None and _has_saved_command())
     return is_saved or "--here" in words or "--bundle" in words
+
+
+def _has_saved_command() -> bool:
+    from quorate.files.project_files import SAVED_COMMAND_FILE  # other commands must not wait for this import
+
+    return os.path.lexists(SAVED_COMMAND_FILE)
 
 
 def _place_without_network() -> str:
