@@ -92,6 +92,16 @@ async def test_a_faulty_proxy_is_named(response: bytes, problem: str) -> None:
             await connect(NodeAddress("hub.test", 443), proxy, 30 if response else 0.2)
 
 
+async def test_a_faulty_proxy_is_named_although_a_firewall_accepts_the_direct_connection(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    firewall = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0)
+    async with firewall, serve_faulty_proxy(b"HTTP/1.1 403 No\r\n\r\n") as proxy:
+        monkeypatch.setattr(client, "find_proxy", lambda host: proxy)
+        with pytest.raises(NoNetwork, match="HTTPS_PROXY"):
+            await client.call_authority(str(NodeAddress(*firewall.sockets[0].getsockname())), bytes(32), b"secret")
+
+
 async def test_a_proxy_that_inspects_tls_is_named_and_hears_nothing(
     tmp_path: Path, opened: list[ZenohTransport], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

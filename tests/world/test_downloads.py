@@ -7,6 +7,7 @@ import asyncio
 
 import pytest
 from tests.unit.node.test_blob_fetcher import BLOB, Holder, download
+from tests.world.job_traffic import make_strangers
 from tests.world.world import World, play
 
 pytestmark = pytest.mark.slow
@@ -46,6 +47,22 @@ def test_a_shared_input_is_fetched_from_whoever_sends_it() -> None:
         assert now() - began < HONEST_S
 
     play(story, providers=4, nodes=2, requesters={"never_sends_inputs": 1}, longest_s=3_000)
+
+
+def test_a_member_gets_its_input_from_a_fellow_that_is_a_stranger() -> None:
+    async def story(world: World) -> None:
+        def serve_only_first(peer, *wanted):
+            first.setdefault("peer", peer)
+            return serve(peer, *wanted) if peer == first["peer"] else asyncio.sleep(10**6)
+
+        make_strangers(world)
+        first = {}
+        transport = world.nodes[0].node.ports.transport
+        serve, transport._blobs = transport._blobs, serve_only_first
+        job = await world.submit(world.draft(b"x" * 500_000))
+        assert await asyncio.wait_for(world.result(job), HONEST_S) == b"x" * 500_000
+
+    play(story, providers=3)
 
 
 @pytest.mark.parametrize("ranges_s", [(0, 0, 0), (0.05,) * 4, (0.5, 0.5, 0.5), (0.05, 0.2, 1), (3, 3, 3)], ids=str)

@@ -10,6 +10,7 @@ from tests.world.test_goodbyes import state_of
 from tests.world.world import World, play
 
 from quorate.jobs.requester.timeouts import OPEN_MS, PROBE_MS
+from quorate.model.claim import ForwardOpening
 from quorate.model.codec import decode
 from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
@@ -118,11 +119,43 @@ def test_the_jobs_that_a_provider_misses_together_cost_it_one_failure() -> None:
     async def story(world: World) -> None:
         await asyncio.sleep(5)
         experience = world.nodes[0].role.experience
-        await world.computers["p00"].kill()  # it is still drawn for some seconds
-        jobs = await asyncio.gather(*(world.submit(world.draft(b"%d" % number)) for number in range(20)))
-        for job in jobs:
-            await world.result(job)
-        await asyncio.sleep(60)
-        assert experience.score("operator-0", "wasm") == 4_500
+        for score in (4_500, 4_050):
+            await world.computers["p00"].kill()  # it is still drawn for some seconds
+            jobs = await asyncio.gather(*(world.submit(world.draft(b"%d" % number)) for number in range(20)))
+            for job in jobs:
+                await world.result(job)
+            await asyncio.sleep(60)
+            assert experience.score("operator-0", "wasm") == score
+            await world.computers["p00"].start()
+            await asyncio.sleep(60)
+
+    play(story, weather=STEADY, providers=4)
+
+
+def test_a_reveal_is_forwarded_only_within_its_round_and_only_once_at_a_time() -> None:
+    async def story(world: World) -> None:
+        def note_reveals(source: NodeId, target: NodeId, data: bytes) -> None:
+            if source == requester.node_id:
+                forwarded.extend(target for one in decode(data, Envelope).plain if one.noun == "opening")
+
+        def withhold_deliveries(source: NodeId, target: NodeId, data: bytes) -> bytes | None:
+            return None if source == slowest and state_of(world, job).stage == "opening" else data
+
+        requester = world.nodes[0].node
+        forwarded: list[NodeId] = []
+        job = await submit_until(world, "opening")
+        sender, receiver, slowest = state_of(world, job).current.close.members
+        world.wire.meddlers.append(withhold_deliveries)  # so that the round stays open
+        await asyncio.sleep(0.5)
+        world.wire.taps.append(note_reveals)
+        nodes = {world.computers[name].node_id: world.computers[name].node for name in world.town.providers}
+        (outsider,) = nodes.keys() - {sender, receiver, slowest}
+        agreement = state_of(world, job).agreement_id
+        for asking, named in [(outsider, slowest), (sender, outsider), *[(sender, receiver)] * 5]:
+            nodes[asking].send(requester.node_id, ForwardOpening(agreement=agreement, receiver=named))
+            await asyncio.sleep(0.05)
+        await asyncio.sleep(0.2)
+        assert forwarded == [receiver]
+        world.wire.meddlers.clear()
 
     play(story, weather=STEADY, providers=4)

@@ -176,3 +176,10 @@ def test_some_of_many_numeric_identifiers_are_told_from_other_numbers():
     index = index_of(patient_id=sorted(numbers))
     assert find("".join(f"{number},{dice.random()}\n" for number in numbers[:300]).encode(), index)
     assert not find("".join(f"{dice.randrange(100_000)},{dice.random()}\n" for _ in range(3000)).encode(), index)
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-32"])
+def test_numeric_identifiers_are_found_in_wide_characters(encoding):
+    numbers = random.Random(1).sample(range(10**7, 10**8), 300)
+    text = " ".join(map(str, sorted(numbers[:250])))
+    assert "identifiers" in find(text.encode(encoding), index_of(patient_id=numbers))

@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import Parameter
 from msgspec.structs import replace
 
+from quorate.api.endpoints import admission
 from quorate.cli import products
 from quorate.cli.terminal import foreground
-from quorate.errors import InvalidField, UnknownJob
+from quorate.errors import InvalidField, OtherVersion, UnknownJob
 from quorate.privacy.tiers import tier_in_view
 
 if TYPE_CHECKING:
@@ -113,7 +114,10 @@ def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> in
 async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
     """Map the first 8 characters of each id to the member's name and operator. Users have no names and are omitted."""
     wanted = set(filter(None, ids))
-    members = await client.members() if wanted else ()
+    try:  # `members` would exchange keys with every stranger
+        members = await client.api.ask(admission.contacts, None) if wanted else []
+    except OtherVersion:
+        members = list(await client.members())
     return {
         one.id[:8]: f"{one.name} ({one.operator})" if one.operator else one.name
         for one in members

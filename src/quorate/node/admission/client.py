@@ -17,7 +17,6 @@ They agree on this by ALPN, which the handshake authenticates. Only releases bef
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
 import os
 import socket
@@ -124,8 +123,13 @@ async def _open_either(endpoint: NodeAddress, fingerprint: bytes | None, proxy: 
     try:
         return await _open_tls(endpoint, fingerprint, connection)
     except (OSError, WrongNetwork) as fault:
-        with contextlib.suppress(OSError, QuorateError):
+        try:
             return await _open_tls(endpoint, fingerprint, await connect(endpoint, None if way else proxy, CONNECT_S))
+        except NoNetwork:  # It names the proxy, which is the only way left unless another authority has responded.
+            if not isinstance(fault, WrongNetwork):
+                raise
+        except (OSError, QuorateError):
+            pass
         if way and isinstance(fault, (WrongNetwork, ssl.SSLError)):
             raise proxy.build_inspection_error(endpoint) from None
         raise

@@ -120,7 +120,8 @@ class _Identifiers(_Probe):
 
     def accepts(self, pattern: int, block: bytes, start: int) -> bool:
         """A number does not count as a part of a longer one."""
-        if not self._are_numbers:
+        has_wide_characters = b"\0" in self._patterns[pattern]
+        if not self._are_numbers or has_wide_characters:
             return True
         whole = _WHOLE_NUMBER.match(block, start)
         return whole is not None and whole[0] == self._patterns[pattern]

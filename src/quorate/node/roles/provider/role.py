@@ -450,8 +450,10 @@ class Provider(Role):
     async def _download(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
         live = self.leases.live
         cap = bandwidth_of(live[key].job.core.resources.bandwidth_bytes_per_s if key in live else 0)
-        peers, allowed = self.node.peers(), FetchLimits(cap)
-        missing = await self.node.fetcher.fetch(digests, sources, peers, lambda: key in live, allowed=allowed)
+        # Behind hubs, the other members are seldom peers, although they are the most likely to have the blobs.
+        fellows = set(live[key].members if key in live else ()) - {self.node.node_id}
+        others = self.node.peers() | fellows
+        missing = await self.node.fetcher.fetch(digests, sources, others, lambda: key in live, allowed=FetchLimits(cap))
         self._notify(key, lease.Fetched(missing))
 
     def _notify(self, key: bytes, event: LeaseEvent) -> None:

@@ -11,6 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from cachetools import TTLCache
+
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.jobs.decoded_bodies import settlement_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
@@ -83,6 +85,8 @@ from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage
 from quorate.node.trust_store import TrustStore
 
+FORWARD_PAUSE_MS = 1_000
+FORWARDED_MAX = 10_000
 FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
 HALTED_AFTER_MS = 40_000
@@ -157,6 +161,7 @@ class Requester(Role):
         self.history = JobHistory(self.jobs, node.ports.store)
         self.juries = Juries(node, self.history.get)
         self.by_agreement: dict[bytes, JobId] = {}
+        self._forwarded = TTLCache[tuple[bytes, NodeId, NodeId], None](FORWARDED_MAX, FORWARD_PAUSE_MS, node.now)
         self._agreements: dict[bytes, Signed] = {}
         node.telemetry.read["quorate_jobs_open"] = lambda: by_stage(Stage, self.jobs.live.values())
         node.data.needs.append(lambda: (use for state in self.jobs.live.values() for use in state.value.core.data))
@@ -276,7 +281,12 @@ class Requester(Role):
         state = self.jobs.live.get(self.by_agreement.get(request.agreement, b""))
         for past in state.rounds if state else ():
             slot = find_slot(past, message.sender)
-            if slot and slot.opening and past.close and request.receiver in past.close.members:
+            if not (slot and slot.opening and past.close and request.receiver in past.close.members):
+                continue
+            # A request is much shorter than a reveal, so repeated ones could fill the line to the receiver.
+            route = (request.agreement, message.sender, request.receiver)
+            if route not in self._forwarded:
+                self._forwarded[route] = None
                 turn.send(request.receiver, slot.opening, after_save=False)
 
     def _evidence(self, message: Message, turn: Turn) -> None:

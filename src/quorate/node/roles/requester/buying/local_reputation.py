@@ -69,7 +69,7 @@ class LocalReputation:
     def job_ended(self, state: JobState, turn: Turn) -> None:
         """Learn from the members of a job, unless its user has named them, and so could have one outvoted."""
         core = state.value.core
-        lessons = [] if core.demands.operators else _list_lessons(state, self._is_new_absence)
+        lessons = [] if core.demands.operators else _list_lessons(state, self._should_count)
         if not core.program.may_split:
             for operator, lesson in lessons:
                 self.learn(operator, core.program.kind, lesson, turn)
@@ -81,11 +81,16 @@ class LocalReputation:
             self._node.expiry_index.use([(HISTORIES, _build_key(core))], YEAR_DAYS)
             turn.saves_side_rows = True
 
-    def _is_new_absence(self, slot: Slot) -> bool:
-        """Count the jobs that a member misses together as one. A nap during a batch must not bar it for days."""
+    def _should_count(self, slot: Slot, lesson: Lesson) -> bool:
+        """Count the jobs that a member misses together as one, because a nap during a batch must not bar it for days.
+
+        The remaining jobs of that batch earn it nothing, so that it cannot hide many failures behind them.
+        """
+        is_absent = slot.opening is None and not slot.refuted
         if slot.assigned_ms <= self._absence_counted_ms.get(slot.member, -1):
-            return False
-        self._absence_counted_ms[slot.member] = self._node.now()
+            return not is_absent and lesson != "good"
+        if is_absent:
+            self._absence_counted_ms[slot.member] = self._node.now()
         return True
 
     def _load_histories(self, core: JobCore) -> dict[str, VoteHistory]:
@@ -97,7 +102,7 @@ def _build_key(core: JobCore) -> bytes:
     return core.requester + core.program.kind.encode()
 
 
-def _list_lessons(state: JobState, is_new_absence: Callable[[Slot], bool]) -> list[tuple[str, Lesson]]:
+def _list_lessons(state: JobState, should_count: Callable[[Slot, Lesson], bool]) -> list[tuple[str, Lesson]]:
     """Return the operator of each member of an ended job, with what the job shows about it."""
     program = state.value.core.program
     slots = [slot for past in state.rounds for slot in past.slots]
@@ -113,13 +118,12 @@ def _list_lessons(state: JobState, is_new_absence: Callable[[Slot], bool]) -> li
     is_timed = not bills_sound(program.function)
     lessons: list[tuple[str, Lesson]] = []
     for slot in slots:
-        if slot.opening is None and not is_new_absence(slot):
-            continue
         vote = votes.get(slot.member)
         lesson: Lesson = "failed" if vote is None else "good" if vote == expected else "wrong"
         if lesson == "good" and is_timed and overstates_time(slot):
             lesson = "failed"
-        if operator := state.operator_of(slot.member):
+        operator = state.operator_of(slot.member)
+        if operator and should_count(slot, lesson):
             lessons.append((operator, lesson))
     return lessons
 
