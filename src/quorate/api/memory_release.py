@@ -10,6 +10,17 @@ import time
 PAUSE_S_MIN = 10.0
 TIME_SHARE_MAX = 0.005
 """A ledger with many accounts takes longer to search, and is searched less often."""
+_M_ARENA_MAX = -8
+
+
+def share_one_heap() -> None:
+    """Make all threads that start later allocate from one heap.
+
+    By default glibc has eight heaps for each core. Threads come and go with every repaired link, so each heap would
+    slowly grow to the worst moment of any thread, and `malloc_trim` shortens only the first.
+    """
+    if set_option := getattr(ctypes.CDLL(None), "mallopt", None):
+        set_option(_M_ARENA_MAX, 1)
 
 
 async def release_memory_regularly() -> None:

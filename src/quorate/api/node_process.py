@@ -22,7 +22,7 @@ from quorate.api import rest
 from quorate.api.endpoints.access import REGISTRY
 from quorate.api.endpoints.operations import BACKUPS
 from quorate.api.handlers import handlers_of
-from quorate.api.memory_release import release_memory_regularly
+from quorate.api.memory_release import release_memory_regularly, share_one_heap
 from quorate.api.products import PLUGINS
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
@@ -109,6 +109,7 @@ def _profiled(config: NodeConfig) -> int:
 def main(change: NodeChange | None = None) -> None:
     if not __debug__:
         sys.exit("quorate: a node cannot run with assertions disabled (-O)")
+    share_one_heap()
     try:
         config = load_config(Path(sys.argv[1]))
         code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config, change))

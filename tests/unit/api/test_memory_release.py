@@ -1,7 +1,9 @@
-"""A node frees cyclic garbage by the clock, however few objects it has."""
+"""A node frees cyclic garbage by the clock, however few objects it has, and its threads share one heap."""
 
 import asyncio
 import gc
+import subprocess
+import sys
 import weakref
 
 from quorate.api import memory_release
@@ -18,3 +20,17 @@ async def test_a_single_cycle_is_freed(monkeypatch):
     releasing = asyncio.create_task(memory_release.release_memory_regularly())
     assert await asyncio.wait_for(is_freed.wait(), 30)
     releasing.cancel()
+
+
+def test_threads_share_one_heap():
+    program = """
+import ctypes, threading
+from quorate.api.memory_release import share_one_heap
+share_one_heap()
+thread = threading.Thread(target=bytearray, args=(10_000,))
+thread.start()
+thread.join()
+ctypes.CDLL(None).malloc_stats()
+"""
+    report = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stderr
+    assert report.count("Arena ") == 1
