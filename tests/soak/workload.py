@@ -148,6 +148,8 @@ class Workload:
             ends_well(client, job, self.jobs[job])
             return []
         assert job not in self.completed, f"it had completed before: {view}"
-        assert not is_paid, f"it was paid without a result: {view}"
+        # A member that has run the job is paid for that, also if too few others did (docs/adr/jobs.md).
+        run_micro = max(book.paid(min(self.completed), "price").values())
+        assert not is_paid or max(book.paid(job, "price").values()) <= run_micro, f"it paid for more than a run: {view}"
         reason = f"{view.error} in round {view.round}: {view.detail} {view.setbacks}"
-        return [f"Job {job} was refunded but for {paid_micro} micro-credits of attempt fees. {reason}"]
+        return [f"Job {job} was refunded but for {paid_micro} micro-credits for the work done. {reason}"]
