@@ -54,6 +54,9 @@ class Rules(NamedTuple):
     seals_programs: bool = False
     relays_reveals: bool = False
     trims_copies: bool = False
+    bills_crashes_by_use: bool = False
+    bonds_follow_price: bool = False
+    holds_deposits: bool = False
 
     def allows(self, capability: str) -> bool:
         return capability.partition(":")[0] not in self.later_kinds
@@ -85,7 +88,9 @@ RULES: Mapping[int, Rules] = {
     10: _TENTH,
     11: _ELEVENTH,
     12: _TWELFTH,
-    13: _TWELFTH._replace(relays_reveals=True, trims_copies=True),
+    13: _TWELFTH._replace(
+        relays_reveals=True, trims_copies=True, bills_crashes_by_use=True, bonds_follow_price=True, holds_deposits=True
+    ),
 }
 """Protocol 11 changes no rule of a transaction that existed before. It adds the handover of a sequencer, and native
 services. The rules of a released protocol never change."""
