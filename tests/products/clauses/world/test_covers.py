@@ -12,7 +12,7 @@ from tests.world.clock import START_MS
 from tests.world.offices import ON_RAIN
 from tests.world.recoveries import device, recovered, shared
 from tests.world.test_upgrades import releases
-from tests.world.witnesses import CAST, PAY, Insured, until
+from tests.world.witnesses import CAST, MOST, PAY, Insured, until
 from tests.world.world import World, play
 
 from quorate.errors import BadContract, BadEvent, BadText
@@ -25,18 +25,29 @@ from quorate.products.clauses.client.covers import read_cover
 from quorate.products.clauses.rules.case_state import StepGivenUp
 from quorate.products.clauses.rules.cover import CoverState, KeyedTerms
 from quorate.products.clauses.rules.log_entries import CaseStarted
+from quorate.products.clauses.rules.payment_keys import fill_key_fields
 from quorate.products.clauses.witness import log_follower
 from quorate.products.clauses.witness.log_follower import INHERITED_FILE
+from quorate.texts.strict_parsers import time_text
 
 pytestmark = pytest.mark.slow
 
 BY_ID = PAY.replace("steps.loss", "event.data")
 BY_PLACE = BY_ID + 'once_for = ["event.data.place", "day"]\n'
+AS_CLAIMED = BY_ID.replace("event.data.mm * 1000", "event.data.micro")
 KARA = {"mm": 143, "place": "Kara"}
 
 
 def keyed(world: World, **more: int) -> KeyedTerms:
     return KeyedTerms(("day", "event.data.place"), world.customers[0].parties.requester[:16], START_MS, **more)
+
+
+def keyed_by_id(world: World, **more: int) -> KeyedTerms:
+    return keyed(world, **more)._replace(once_for=())
+
+
+def claim(amount_micro: int) -> dict[str, int]:
+    return {"mm": 143, "micro": amount_micro}
 
 
 @pytest.mark.parametrize("evidence", ["receipt", "anchor"])
@@ -115,6 +126,76 @@ def test_a_key_pays_once_across_ids_and_versions_and_a_period_has_a_cap() -> Non
         assert "needs once_for" in (await office.ended("h", KARA)).reason
         assert await insured.got() == 300_000
 
+    play(story, **CAST)
+
+
+def test_a_cover_without_fields_pays_each_id_once_and_up_to_its_caps() -> None:
+    async def story(world: World) -> None:
+        terms = keyed_by_id(world, period_ms=DAY_MS, period_most_micro=MOST + 100)
+        insured = await Insured(world).begin(10**6, AS_CLAIMED, keyed=terms)
+        office = insured.office
+        insured.follow()
+        assert "over the cover's cap" in (await office.ended("a", claim(MOST + 1))).reason
+        paid = await office.ended("b", claim(MOST))
+        assert (paid.state, audited(office, paid.case).outcome) == ("paid", "valid")
+        assert (await office.report("b", claim(MOST))).case == paid.case
+        assert "leaves for this period" in (await office.ended("c", claim(101))).reason
+        assert [(await office.ended(name, claim(50))).state for name in "de"] == ["paid", "paid"]
+        assert "leaves for this period" in (await office.ended("f", claim(1))).reason
+
+        # Another clause starts its own case for the event. It spells the key out, as release 0.5.0 requires.
+        await office.enact(AS_CLAIMED + 'once_for = ["event.source", "event.id"]\n', name="copy")
+        effects = (await office.send_event(office.event("b", claim(MOST)))).effects
+        (again,) = {one.case for one in effects} - {paid.case}
+        assert "already paid" in (await office.wait(again)).reason
+        assert await insured.got() == MOST + 100
+
+    play(story, **CAST)
+
+
+def test_a_cover_without_fields_pays_within_its_term_and_returns_the_rest() -> None:
+    async def story(world: World) -> None:
+        until_ms = START_MS + 60_000
+        terms = keyed_by_id(world, until_ms=until_ms, end_epoch=1)
+        insured = await Insured(world).begin(1000, AS_CLAIMED, ON_RAIN + '\nlate = "60s"', terms)
+        office = insured.office
+        funder = world.customers[0]
+        insured.follow(ends_covers=True)
+        for at_ms in (START_MS - 1, until_ms):
+            outside = await office.ended(str(at_ms), claim(1), time=time_text(at_ms))
+            assert "only for events" in outside.reason
+        for at_ms in (START_MS, until_ms - 1):
+            inside = await office.ended(str(at_ms), claim(300), time=time_text(at_ms))
+            assert inside.state == "paid"
+        assert not (await insured.cover()).has_ended
+        had_micro = (await funder.account()).balance_micro
+        await until(lambda: "has ended" in insured.witnesses[0].said("paid"), 300)
+        assert await insured.got() == 600
+        assert (await funder.account()).balance_micro - had_micro == 400
+
+    play(story, **CAST)
+
+
+@pytest.mark.parametrize("is_plain", [True, False])
+def test_witnesses_refuse_an_id_under_the_key_of_the_other_kind_of_cover(
+    is_plain: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Unrefusing(CoverState):
+        def refusal(self, payout: Any) -> str:
+            return ""
+
+    async def read_unrefusing(*given: Any) -> CoverState:
+        return Unrefusing(*await read_cover(*given))
+
+    async def story(world: World) -> None:
+        insured = await Insured(world).begin(10**6, BY_ID, keyed=None if is_plain else keyed_by_id(world))
+        insured.follow()
+        await insured.office.report("a")
+        await until(lambda: all("another kind of cover" in one.said("refused") for one in insured.witnesses))
+        assert await insured.got() == 0
+
+    monkeypatch.setattr(payments, "read_cover", read_unrefusing)
+    monkeypatch.setattr(payments, "fit_step_to_cover", lambda pay, _: fill_key_fields(pay) if is_plain else pay)
     play(story, **CAST)
 
 

@@ -27,7 +27,7 @@ from quorate.products.clauses.rules.case_state import (
 )
 from quorate.products.clauses.rules.clause import Step
 from quorate.products.clauses.rules.conditions import Outputs, amount_fault_words, amount_of
-from quorate.products.clauses.rules.cover import CoverState, CoverTerms, payout_of
+from quorate.products.clauses.rules.cover import CoverState, CoverTerms, fit_step_to_cover, payout_of
 from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.log_entries import (
     PaymentApproved,
@@ -98,6 +98,7 @@ class Payer:
         cover = await read_cover(self._tools.client, step.contract)
         if mismatch := cover.key_mismatch(step):
             return StepGivenUp(step.name, "failed", mismatch)
+        step = fit_step_to_cover(step, cover)
         # Nothing is awaited from here on, so the trail has every entry before the payment's own.
         case = self._cases.apply(case.id, WitnessesCounted(len(cover.terms.witnesses)))
         files, entries = CaseFiles(self._tools, clause, case), list(map(self._tools.journal.entry, case.entries))

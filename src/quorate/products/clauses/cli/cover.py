@@ -22,13 +22,15 @@ from quorate.node.config import home_folder
 from quorate.products.clauses.client import covers
 from quorate.products.clauses.client.covers import cover_called, read_cover
 from quorate.products.clauses.rules.cover import TIME_MS_MAX, UNLIMITED, CoverTerms, KeyedTerms
-from quorate.products.clauses.rules.payment_keys import key_fields
+from quorate.products.clauses.rules.payment_keys import ID_FIELDS, key_fields
 from quorate.texts.strict_parsers import time_ms, time_text
 
 NEW = (
     "quorate cover new cover --needed 2 --most 500000 --fund 900000 \\\n"
     "    --witness auditor --witness insurer --witness farmers-union \\\n"
-    "    --once-for event.source --once-for day --until +1y"
+    "    --once-for event.source --once-for day --until +1y\n"
+    "quorate cover new rent --needed 1 --most 500000 --witness auditor \\\n"
+    "    --period 30d --period-most 800000 --until +1y"
 )
 KNOWN = (errors.InvalidField, errors.UnknownContract, errors.BadContract)
 CoverName = Annotated[str, Parameter(help="The name that a clause gives as `pay`, or the cover's id.")]
@@ -64,10 +66,9 @@ class TermOptions:
     grace: str | None = None
     """How long the money stays after --until, for late claims (default: 30d)."""
 
-    def _require_pairs(self) -> None:
-        needs = [(name, "once_for") for name in ("period", "since", "until")]
-        for given, other in (*needs, ("period", "period_most"), ("period_most", "period"), ("grace", "until")):
-            if getattr(self, given) is not None and getattr(self, other) in (None, ()):
+    def require_pairs(self) -> None:
+        for given, other in (("period", "period_most"), ("period_most", "period"), ("grace", "until")):
+            if getattr(self, given) is not None and getattr(self, other) is None:
                 flag = other.replace("_", "-")
                 raise errors.InvalidField(
                     f"--{given.replace('_', '-')} needs --{flag}",
@@ -84,12 +85,15 @@ class TermOptions:
             render.note_field("warning", "without --until, the cover never ends, so unspent money stays in it")
 
     def keyed(self, client: Client) -> KeyedTerms | None:
-        self._require_pairs()
-        if not self.once_for:
+        """Return the terms that need the keyed contract, or None if the options name none.
+
+        Without them the cover is a plain one, which pays for events of any date, and which every release can serve.
+        """
+        if not self.once_for and (self.period, self.since, self.until) == (None, None, None):
             return None
         today_ms = now_ms() // DAY_MS * DAY_MS
         since_ms = today_ms if self.since is None else time_ms(self.since, "since", errors.InvalidField)
-        keyed = KeyedTerms(key_fields(self.once_for), client.parties.requester[:ID_BYTES], since_ms)
+        keyed = KeyedTerms(key_fields(self.once_for or ID_FIELDS), client.parties.requester[:ID_BYTES], since_ms)
         if self.period is not None and self.period_most is not None:
             if self.period_most < self.most:
                 raise errors.InvalidField(
@@ -137,7 +141,8 @@ def new(name: str, /, *, terms: TermOptions, fund: int = 0, output: OutputOption
     """Deploy a cover, pay money into it, and name it for your clauses.
 
     Its terms never change. Money leaves it only when enough witnesses approve: you cannot take it back alone.
-    Without --once-for, it pays a loss again under each new event id. Without --until, it never ends.
+    Without --once-for, it pays once for each event id, so a loss with two ids is paid twice.
+    Without --until, it never ends.
 
     Parameters
     ----------
@@ -155,6 +160,7 @@ def new(name: str, /, *, terms: TermOptions, fund: int = 0, output: OutputOption
         )
     if fund:
         checked_amount(fund)
+    terms.require_pairs()
     terms.warn()
 
     async def work(client: Client) -> int:
@@ -211,7 +217,7 @@ def _keyed_fields(keyed: KeyedTerms) -> dict[str, object]:
 
 def _say_keyed(keyed: KeyedTerms | None, epoch_ms: int) -> None:
     if keyed is None:
-        render.say("it pays once for each event id, and cannot end: it was created without --once-for and --until")
+        render.say("it pays once for each event id, and cannot end: it was created without --until")
         return
     render.say(f"it pays once for each {' and '.join(keyed.once_for)}, for events {keyed.term_words}")
     if keyed.period_most_micro != UNLIMITED:

@@ -19,7 +19,14 @@ from quorate.model.units import AMOUNT_MAX
 from quorate.products.clauses.rules.clause import SEALED_SOURCE, Clause, Step
 from quorate.products.clauses.rules.log_entries import PaymentAsked
 from quorate.products.clauses.rules.parser import steps_read_by
-from quorate.products.clauses.rules.payment_keys import KEY_BYTES, key_fields, rule_of, time_in
+from quorate.products.clauses.rules.payment_keys import (
+    ID_FIELDS,
+    KEY_BYTES,
+    fill_key_fields,
+    key_fields,
+    rule_of,
+    time_in,
+)
 from quorate.products.clauses.rules.payment_keys import event_key as event_key
 from quorate.texts.strict_parsers import time_text
 
@@ -62,7 +69,8 @@ class CoverTerms(NamedTuple):
 
 class KeyedTerms(NamedTuple):
     """The further terms of a keyed cover. It pays for events from `since_ms` to just before `until_ms`, and counts its
-    periods from `since_ms`. From `end_epoch` on, its witnesses can give the rest to `funder`, a short id."""
+    periods from `since_ms`. From `end_epoch` on, its witnesses can give the rest to `funder`, a short id.
+    With an empty `once_for`, it pays once for each event id."""
 
     once_for: tuple[str, ...]
     funder: bytes
@@ -119,7 +127,7 @@ class CoverState(NamedTuple):
 
     @property
     def keyed(self) -> KeyedTerms | None:
-        """The further terms of a cover that pays once per signed key, or None if it pays once per event id."""
+        """The cover's key, dates and cap for each period, or None if it was created without any of them."""
         return _keyed_terms(self.state)
 
     @property
@@ -228,11 +236,21 @@ class CoverState(NamedTuple):
             pay: The payment step of the clause.
         """
         fields = keyed.once_for if (keyed := self.keyed) else ()
-        if pay.once_for == fields:
+        if fit_step_to_cover(pay, self).once_for == fields:
             return ""
         if fields:
             return f"the cover pays once for each value of other fields, so the clause needs once_for = {list(fields)}"
         return "the clause has `once_for`, so it needs a cover that was created with --once-for"
+
+
+def is_keyed_by_id(cover: CoverState) -> bool:
+    """Return whether the cover is a keyed one that pays once for each event id."""
+    return cover.keyed is not None and cover.keyed.once_for == ID_FIELDS
+
+
+def fit_step_to_cover(pay: Step, cover: CoverState) -> Step:
+    """Return the step from which the key of a payment from this cover is computed."""
+    return fill_key_fields(pay) if is_keyed_by_id(cover) else pay
 
 
 def steps_deciding(clause: Clause) -> set[str]:
@@ -291,7 +309,8 @@ def first_state(terms: CoverTerms, keyed: KeyedTerms | None = None) -> ContractS
 
     Args:
         terms: The witnesses and the limit.
-        keyed: The further terms of a cover that pays once per signed key. Default: it pays once per event id.
+        keyed: The key, the dates and the cap for each period. Without them, or with an empty `once_for`, the cover
+            pays once per event id.
 
     Raises:
         InvalidField: A term is out of range.
@@ -320,18 +339,24 @@ def first_state(terms: CoverTerms, keyed: KeyedTerms | None = None) -> ContractS
 
 
 def _entries(keyed: KeyedTerms) -> dict[bytes, bytes]:
-    fields = key_fields(keyed.once_for)
+    fields = key_fields(keyed.once_for or ID_FIELDS)
     if len(keyed.funder) != ID_BYTES:
         raise InvalidField(
             "the id of the account that funds the cover has the wrong length", field="funder", limit=f"{ID_BYTES} bytes"
         )
     if not 0 <= keyed.since_ms < TIME_MS_MAX:
-        raise InvalidField("the cover's start date is out of range", field="since", limit="the years 1970 to 9999")
+        raise InvalidField(
+            "the cover's start date is out of range",
+            field="since",
+            limit="the years 1970 to 9999",
+            fix="pass a date in those years",
+        )
     if keyed.until_ms != UNLIMITED and not keyed.since_ms < keyed.until_ms <= TIME_MS_MAX:
         raise InvalidField(
             "the cover's end date is not after its start date, or is out of range",
             field="until",
             limit=f"after {time_text(keyed.since_ms)}",
+            fix="pass a later --until, or an earlier --since",
         )
     for field, number in zip(("grace", "period", "period-most"), keyed[4:], strict=True):
         if not 1 <= number <= UNLIMITED:
@@ -339,6 +364,7 @@ def _entries(keyed: KeyedTerms) -> dict[bytes, bytes]:
                 f"the value {number} is out of range for the cover's --{field}",
                 field=field,
                 limit=f"1 to {UNLIMITED:,}",
+                fix="pass a value in that range",
             )
     numbers = dict(zip(_KEYED_NUMBERS, map(_cell, keyed[2:]), strict=True))
     return {b"key": " ".join(fields).encode(), b"rule": rule_of(fields), b"funder": keyed.funder, **numbers}

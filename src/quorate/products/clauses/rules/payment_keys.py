@@ -2,6 +2,7 @@
 
 Without `once_for`, the 32 bytes are a digest of the event's source and id. With it, they are a digest of the names of
 the fields (8), a digest of their values (16), and the signed time of the event (8). A keyed cover reads each part.
+Caps and an end need that time, so a step without `once_for` pays from a keyed cover as if it had named `ID_FIELDS`.
 """
 
 from __future__ import annotations
@@ -12,6 +13,8 @@ import unicodedata
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from quorate.errors import BadEvent, InvalidField
 from quorate.model.units import DAY_MS
 from quorate.products.clauses.rules.clause import Step
@@ -20,6 +23,8 @@ from quorate.products.clauses.rules.events import Event
 RULE_BYTES, KEY_BYTES = 8, 24
 FIELDS_MAX = 8
 DAY = "day"
+ID_FIELDS = ("event.id", "event.source")
+"""The key of a keyed cover that was given no fields. Every event has both."""
 _FIELD = re.compile(r"day|event\.(?:source|id|type|region|subject|data(?:\.[\w-]{1,40}){1,4})", re.ASCII)
 
 
@@ -54,6 +59,11 @@ def payment_key(step: Step, event: Event) -> str:
         return event_key(event.source, event.id)
     key = rule_of(step.once_for) + _digest("quorate cover key", *(_value(event, name) for name in step.once_for))
     return (key[:KEY_BYTES] + event.at_ms.to_bytes(8, "little", signed=True)).hex()
+
+
+def fill_key_fields(step: Step) -> Step:
+    """Return the step with `ID_FIELDS` as its `once_for`, unless it names fields itself."""
+    return replace(step, once_for=step.once_for or ID_FIELDS)
 
 
 def time_in(key: bytes) -> int:

@@ -20,7 +20,7 @@ from quorate.products.clauses.api import witnesses
 from quorate.products.clauses.audit.case_check import CaseCheck, CaseRecords, check_case
 from quorate.products.clauses.audit.entry_files import kept_files
 from quorate.products.clauses.rules.clause import Clause
-from quorate.products.clauses.rules.cover import CoverState, steps_behind
+from quorate.products.clauses.rules.cover import CoverState, fit_step_to_cover, steps_behind
 from quorate.products.clauses.rules.events import kept_event
 from quorate.products.clauses.rules.log_entries import PaymentAsked, StepJudged, StepVoted, file_name
 from quorate.products.clauses.rules.payment_keys import payment_key
@@ -120,7 +120,8 @@ class Examiner:
         event = kept_event(clause, files[case.start.event] or b"")
         if cover.keyed and not cover.keyed.covers(event.at_ms):
             return True
-        if paid := cover.paid(bytes.fromhex(payment_key(clause.steps[-1], event))):
+        pay = fit_step_to_cover(clause.steps[-1], cover)
+        if paid := cover.paid(bytes.fromhex(payment_key(pay, event))):
             asked = {one.trail: one.amount_micro for one in case.entries.values() if isinstance(one, PaymentAsked)}
             return paid.trail.hex() not in asked or max(asked.values()) <= paid.amount_micro
         if any(isinstance(one, PaymentAsked) for one in case.entries.values()):

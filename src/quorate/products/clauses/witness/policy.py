@@ -21,9 +21,17 @@ from quorate.policy.read import Policy
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import decide_each
 from quorate.products.clauses.rules.clause import Clause, Step
-from quorate.products.clauses.rules.cover import TIME_MS_MAX, UNLIMITED, CoverState, office_choice, payout_of
+from quorate.products.clauses.rules.cover import (
+    TIME_MS_MAX,
+    UNLIMITED,
+    CoverState,
+    is_keyed_by_id,
+    office_choice,
+    payout_of,
+)
 from quorate.products.clauses.rules.events import AHEAD_MS_MAX, Event
 from quorate.products.clauses.rules.log_entries import Entry, PaymentAsked
+from quorate.products.clauses.rules.payment_keys import ID_FIELDS, rule_of
 from quorate.products.clauses.rules.triggers import start_ms
 from quorate.products.clauses.rules.witness_statements import RULE_CHARACTERS_MAX
 from quorate.receipt.parsed_receipt import ParsedReceipt
@@ -145,6 +153,9 @@ def refusal_of_end(clause: Clause, cover: CoverState, witness: bytes, epoch_ms: 
 def refusal_of_money(policy: WitnessPolicy, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
     """An event that has been paid gets more only as a correction: by a later attempt of the very case that paid it."""
     payout = payout_of(asked)
+    # The check of a case accepts both forms of an id's key, and a plain cover would pay the event once under each.
+    if payout.event.startswith(rule_of(ID_FIELDS)) != is_keyed_by_id(cover):
+        return "the payment is requested under the key of another kind of cover"
     if refusal := cover.refusal(payout):
         return refusal
     if (paid := cover.paid(payout.event)) is None:

@@ -17,7 +17,7 @@ from quorate.products.clauses.rules.log_entries import (
     StepObjected,
     trail_of,
 )
-from quorate.products.clauses.rules.payment_keys import payment_key
+from quorate.products.clauses.rules.payment_keys import fill_key_fields, payment_key
 from quorate.products.clauses.rules.witness_statements import Objection, opened_testimony
 from quorate.receipt.parsed_receipt import ParsedReceipt, require
 from quorate.texts.cel import Fault
@@ -35,7 +35,9 @@ def check_asked(story: Story, step: Step, asked: PaymentAsked, before: Sequence[
         asked.contract == step.contract, "the payment is requested from a different contract than the clause specifies"
     )
     require(asked.to == step.to, "the receiver differs from the one in the clause")
-    require(asked.event == payment_key(step, story.event), "the payment is requested for a different event")
+    # Without `once_for`, the form of the key depends on the cover, which an auditor cannot read. Both name this event.
+    keys = (payment_key(step, story.event), payment_key(fill_key_fields(step), story.event))
+    require(asked.event in keys, "the payment is requested for a different event")
     require(
         asked.trail == trail_of(before),
         "the payment's trail (the digest of the earlier entries) does not match: an entry is missing, added or changed",
