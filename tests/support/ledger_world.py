@@ -159,6 +159,7 @@ class World:
         verifier: Digest | None = None,
         protocol: int = NEWEST,
         caps: JobLimits = LIMITS,
+        kibibyte_micro: int = 10,
     ) -> None:
         self.sequencer, self.requester = seeded("sequencer"), seeded("requester")
         self.node, self.stranger = seeded("node"), seeded("stranger")
@@ -180,7 +181,7 @@ class World:
             caps=Caps(limits=caps, input_bytes=1 << 20, program_bytes=1 << 20, replicas=16),
             windows=WINDOWS,
             bond_micro=BOND,
-            kibibyte_micro=10,
+            kibibyte_micro=kibibyte_micro,
             threshold=(7, 10),
             reputation_gate=gate,
             draw_blocks=draw_blocks,

@@ -26,7 +26,7 @@ from quorate.ledger.ballots import Verify
 from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.result_parts import is_awaited
-from quorate.ledger.rule import AuthenticatedTx, BlockContext
+from quorate.ledger.rule import AuthenticatedTx, BlockContext, Judge, verify_at_once
 from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
@@ -255,7 +255,7 @@ def replay_blocks(
     """Replay all stored blocks from the first, and return the state and the event log.
 
     `seen` is called with each block and its events, so that the caller can keep an index. Errors are those of
-    `replay_block`.
+    `replay_block`, and BadSignature if `signers` finds an invalid signature.
 
     `rows` are the encoded blocks. `verify` checks quoted signatures, and `signers` those of the transactions. `archive`
     has the rows that were moved to disk.
@@ -263,10 +263,25 @@ def replay_blocks(
     state = genesis_state(genesis, archive)
     journal = Journal(archive.tile) if archive else Journal()
     for row in rows:
-        state, block, events = replay_block(state, journal, row, verify=verify, archive=archive, signers=signers)
+        if signers:
+            block = _decode_successor(state, row)
+            signers.check(state, (posted.transaction for posted in block.transactions), block.stamps)
+        state, block, events = replay_block(state, journal, row, verify=verify, archive=archive)
         if seen:
             seen(block, events)
     return state, journal
+
+
+def _decode_successor(state: State, row: bytes) -> Block:
+    """Decode a stored block. Raise MalformedBytes unless it follows `state`."""
+    block = decode(row, Block)
+    if block.network != state.network or block.height != state.height + 1:
+        raise MalformedBytes(
+            f"block {block.height} is not the successor of block {state.height} in this network",
+            field="height",
+            evidence=row[:256],
+        )
+    return block
 
 
 def replay_block(
@@ -275,24 +290,15 @@ def replay_block(
     row: bytes,
     verify: Verify = _accept_any_signature,
     archive: Archive | None = None,
-    signers: Signers | None = None,
+    judge: Judge = verify_at_once,
 ) -> Replayed:
     """Replay the encoded block `row`, append its events to `journal`, and drop from memory the rows that `archive` has.
     Return the new state, the block and its events.
 
     Raise MalformedBytes if the block leads to another state than it records, or to other rows than the archive has.
-    Raise BadSignature if `signers` finds an invalid signature.
     """
-    block = decode(row, Block)
-    if block.network != state.network or block.height != state.height + 1:
-        raise MalformedBytes(
-            f"block {block.height} is not the successor of block {state.height} in this network",
-            field="height",
-            evidence=row[:256],
-        )
-    if signers:
-        signers.check(state, (posted.transaction for posted in block.transactions), block.stamps)
-    state, results = reapply_block(state, block, verify)
+    block = _decode_successor(state, row)
+    state, results = reapply_block(state, block, verify, judge)
     events = tuple(event for applied in results for event in applied.events)
     journal.extend(events)
     if (state.digest, len(journal), journal.root()) != (block.state, block.size, block.root):
@@ -309,14 +315,16 @@ def replay_block(
     return Replayed(state, block, events)
 
 
-def reapply_block(state: State, block: Block, verify: Verify = _accept_any_signature) -> tuple[State, list[Applied]]:
+def reapply_block(
+    state: State, block: Block, verify: Verify = _accept_any_signature, judge: Judge = verify_at_once
+) -> tuple[State, list[Applied]]:
     """Apply a recorded block, and return the new state and the results.
 
     The result of the draws comes first, if any were pending, then that of each transaction. Raise MalformedBytes if a
     transaction does not get the status that the block records.
     """
     context = BlockContext(
-        height=block.height, time_ms=block.time_ms, entropy32=block.entropy, offenders=block.offenders
+        height=block.height, time_ms=block.time_ms, entropy32=block.entropy, offenders=block.offenders, judge=judge
     )
     begun = begin_block(state, context)
     results = [begun.applied] if begun else []

@@ -25,6 +25,7 @@ from quorate.ledger.ballots import NOTHING, Ballots, JudgedTerms, gather_ballots
 from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS
 from quorate.ledger.contract_panels import mark_panel_divided
 from quorate.ledger.contracts import apply_call_effect, compute_call_effect, find_agreed_output
+from quorate.ledger.deposits import settle_deposits
 from quorate.ledger.payouts import (
     Judgement,
     SettleCause,
@@ -297,6 +298,7 @@ def _close_escrow(
     for paid in transfers:
         if paid.reason == "price":
             state = collect_fee(state, paid.account, paid.amount_micro, settlement.job)
+    state = settle_deposits(state, escrow, settlement)
     # Only a result that was paid for can be disputed later, or can refute another job.
     vote = ruling.verdict.vote if ruling.paid else None
     state = release_sureties(state, escrow, settlement)
@@ -308,6 +310,7 @@ def _close_escrow(
         deposit_micro=0,
         pending=None,
         uses=msgspec.UNSET,
+        deposits=msgspec.UNSET,
         settlement=settlement,
         vote=vote,
         slashed=(*escrow.slashed, *withheld),

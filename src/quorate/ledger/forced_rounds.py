@@ -14,7 +14,8 @@ bond if it does not open before the end of the reveal window.
 If the ledger cannot pay for a result after the windows, the agreement stays open (`escrow_close.may_continue`), and
 members of other rounds may force theirs.
 
-A posted result replaces a DeliveryAck. One above 256 KiB comes in parts (`ledger.result_parts`).
+A posted result replaces a DeliveryAck. One above 256 KiB comes in parts (`ledger.result_parts`). Both carry a
+deposit (`ledger.deposits`).
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from quorate.ledger.ballots import (
     merge_ballots,
     shorten_id,
 )
+from quorate.ledger.deposits import charge_early_force, count_kib, hold_deposit, hold_part_deposit
 from quorate.ledger.escrow_close import may_continue, require_open_escrow
 from quorate.ledger.result_parts import add_result_part, find_undelivered_results
 from quorate.ledger.rule import Done, Incoming
@@ -78,7 +80,8 @@ def force_round(state: State, call: Incoming[ForceRound]) -> Done:
         height=call.block.height,
         time_ms=Millis(call.block.time_ms),
     )
-    return Done(with_escrow(state, msgspec.structs.replace(escrow, pending=pending)), (event,))
+    state = with_escrow(state, msgspec.structs.replace(escrow, pending=pending))
+    return Done(charge_early_force(state, escrow, call.signer), (event,))
 
 
 def _compute_commit_deadline(state: State, escrow: Escrow, ballots: Ballots, call: Incoming[ForceRound]) -> int:
@@ -179,7 +182,8 @@ def force_reveal(state: State, call: Incoming[ForceReveal]) -> Done:
     ballots = _replace_seat(pending.ballots, ballot, seat)
     fresh = (value.result,) if escrow.call and posted and value.result not in pending.outputs else ()
     pending = msgspec.structs.replace(pending, ballots=ballots, outputs=(*pending.outputs, *fresh))
-    return Done(with_escrow(state, msgspec.structs.replace(escrow, pending=pending)))
+    state = with_escrow(state, msgspec.structs.replace(escrow, pending=pending))
+    return Done(hold_deposit(state, value.agreement, call.signer, count_kib(len(value.result))))
 
 
 def post_result_part(state: State, call: Incoming[PostResultPart]) -> Done:
@@ -197,8 +201,10 @@ def post_result_part(state: State, call: Incoming[PostResultPart]) -> Done:
             Status.TOO_EARLY if is_open else Status.NO_WINDOW, "the ledger waits for no result of this member"
         )
     state = add_result_part(state, call.value, opening)
+    state = hold_part_deposit(state, call.value, call.signer)
     if call.value.left_bytes:
         return Done(state)
+    escrow = state.escrows[call.value.agreement]
     ballot = pending.ballots.round(opening.round)
     assert ballot is not None
     seat = ballot.seat(call.signer)

@@ -22,6 +22,7 @@ def held_micro(state: State) -> int:
     accounts += state.treasury_micro or 0
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
     escrows = sum(escrow.balance_micro + escrow.deposit_micro for escrow in state.escrows.values())
+    escrows += sum(deposit.held_micro for escrow in state.escrows.values() for deposit in escrow.deposits or ())
     undrawn = sum(undrawn.held_micro + undrawn.pledge_micro for undrawn in state.undrawn.values())
     escrows += sum(case.pledge_micro for case in state.cases.values())
     unsigned = sum(
@@ -145,7 +146,7 @@ def _list_escrow_violations(state: State, escrow: Escrow) -> list[str]:
     if not 0 <= escrow.bond_micro <= escrow.balance_micro:
         violations.append("bond above its balance")
     if escrow.settlement is not None:
-        if escrow.balance_micro or escrow.deposit_micro or escrow.pending:
+        if escrow.balance_micro or escrow.deposit_micro or escrow.deposits or escrow.pending:
             violations.append("settled, not empty")
         paid = sum(item.amount_micro for item in escrow.settlement.payments if item.reason not in ("slash", "transfer"))
         if paid > escrow.opened.escrow_micro:

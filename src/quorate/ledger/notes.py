@@ -7,6 +7,8 @@ A tree pays out no more notes than it has. So even a broken proof system could t
 
 from __future__ import annotations
 
+from functools import partial
+
 from msgspec.structs import replace as changed
 
 from quorate.crypto.digests import body_digest, value_digest
@@ -108,7 +110,8 @@ def spend_note(state: State, call: Incoming[SpendNote]) -> Done:
     # The nullifier prevents spending a note twice. The count limits the loss to this tree if proofs could be forged.
     refuse_if((key, value.nullifier) in state.spent_notes or tree.spent >= tree.newest.size, Status.NOTE_SPENT)
     check_quota(state, FALSE_NOTES, call.signer)
-    refuse_if(not notes.is_valid_spend(notes.system_of(state.genesis), value), Status.NOTE_FORGED)
+    check = partial(notes.is_valid_spend, notes.system_of(state.genesis), value)
+    refuse_if(not call.block.judge(call.id, check), Status.NOTE_FORGED)
     accounts = state.notes[key, value.size - 1].accounts
     event = NoteSpent(
         network=state.network,

@@ -4,7 +4,8 @@ Usually the ledger sees no proof: the acknowledgement of the requester's node pa
 round and has its claim checked. The requester's side has a claim checked that does not hold, and gets the bond.
 
 A check costs far more than any other transaction. So it comes after all cheap refusals, it has fixed fuel, each claim
-is checked once, and only so many claims of one provider are checked in an hour.
+is checked once, and only so many claims of one provider are checked in an hour. Whoever has made it necessary pays
+for it (`ledger.deposits`).
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.ledger.ballots import gather_ballots, shorten_id
+from quorate.ledger.deposits import FLAT_KIB, charge_false_report, charge_fee, count_kib, hold_deposit, require_funds
 from quorate.ledger.rate_limits import ACCUSATIONS, OWN_PROOFS, consume_quota
 from quorate.ledger.reputation import update_scores
 from quorate.ledger.rule import Done, Incoming
@@ -62,12 +64,22 @@ def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
     gather_ballots(terms, (value.commit,), openings=(opening,), verify=call.verify)
     refuse_if(not are_files_of(value.files, escrow.agreement.job, opening.body), Status.FILES_MISMATCH)
     state = consume_quota(state, OWN_PROOFS if is_own else ACCUSATIONS, member)
-    if isinstance(
-        check_proved_claim(load_network_system(state.genesis.verifier), value.files, member, opening.body), str
-    ):
-        return _punish_false_proof(state, escrow, call)
+    load_kib = FLAT_KIB + count_kib(sum(map(len, msgspec.structs.astuple(value.files))))
+    if escrow.settlement is not None:  # no escrow is left to pay for a false report
+        require_funds(state, escrow.agreement.requester, load_kib)
+    system = load_network_system(state.genesis.verifier)
+
+    def is_valid() -> bool:
+        return not isinstance(check_proved_claim(system, value.files, member, opening.body), str)
+
+    if not call.block.judge(call.id, is_valid):
+        # The fee comes before the bond, or a member with little stake could pass all of it to an accomplice.
+        return _punish_false_proof(charge_fee(state, escrow, member, load_kib, "proof check"), escrow, call)
     terms = msgspec.structs.replace(terms, proved=(*terms.proved, commitment))
-    return Done(with_escrow(state, msgspec.structs.replace(escrow, terms=terms)))
+    state = with_escrow(state, msgspec.structs.replace(escrow, terms=terms))
+    if is_own:
+        return Done(hold_deposit(state, value.agreement, member, load_kib))
+    return Done(charge_false_report(state, escrow, load_kib))
 
 
 def _require_at_stake(escrow: Escrow, commitment: Digest) -> None:

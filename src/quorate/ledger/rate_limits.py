@@ -37,6 +37,8 @@ ACCUSATIONS = Quota("accusations", 16, "reports of false proofs of one provider"
 OWN_PROOFS = Quota("own_proofs", 64, "checks of a provider's own proofs")
 """Both are counted for the provider, because only providers need an admission and a stake."""
 RESULT_PARTS = Quota("result_parts", 4_096, "parts of forced results")
+WAIVED_KIB = Quota("waived_kib", 131_072, "KiB of forced results whose fee no escrow could pay")
+"""Enough for the largest result. Beyond this, the provider pays the fee."""
 FALSE_NOTES = Quota("false_notes", 16, "false proofs of notes")
 """Counted for the member that signs the spend."""
 APPROVALS = Quota("approvals", 120, "proposals and approvals")
@@ -48,25 +50,30 @@ BILLS = Quota("bills", 120, "bills of one service")
 
 def is_quota_exhausted(state: State, quota: Quota, owner: NodeId | Digest) -> bool:
     """Return whether `owner` has reached the quota in the current hour."""
-    return (state.used.get((owner, quota.key)) or 0) >= quota.most
+    return count_remaining(state, quota, owner) <= 0
 
 
-def check_quota(state: State, quota: Quota, owner: NodeId | Digest) -> None:
-    """Raise Refusal if `owner` has reached the quota in the current hour."""
+def count_remaining(state: State, quota: Quota, owner: NodeId | Digest) -> int:
+    """Return how many uses of the quota `owner` has left in the current hour."""
+    return quota.most - (state.used.get((owner, quota.key)) or 0)
+
+
+def check_quota(state: State, quota: Quota, owner: NodeId | Digest, uses: int = 1) -> None:
+    """Raise Refusal unless `owner` has `uses` of the quota left in the current hour."""
     again = f"{(state.swept_hour + 1) % 24:02}:00 UTC"
     refuse_if(
-        is_quota_exhausted(state, quota, owner),
+        count_remaining(state, quota, owner) < uses,
         Status.QUOTA_USED,
         f"{quota.most} {quota.what} an hour; try again after {again}",
     )
 
 
-def consume_quota(state: State, quota: Quota, owner: NodeId | Digest) -> State:
-    """Return the state with one more use counted against an hourly rate limit, or raise Refusal if it is reached.
+def consume_quota(state: State, quota: Quota, owner: NodeId | Digest, uses: int = 1) -> State:
+    """Return the state with further `uses` counted against an hourly rate limit, or raise Refusal if it is reached.
     `owner` is an account, a service or the network.
     """
-    check_quota(state, quota, owner)
-    return _adjust_count(state, quota, owner, step=1)
+    check_quota(state, quota, owner, uses)
+    return _adjust_count(state, quota, owner, step=uses)
 
 
 def release_quota(state: State, quota: Quota, owner: NodeId | Digest) -> State:

@@ -12,7 +12,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.payouts import judge_ballots
-from quorate.ledger.rate_limits import RESULT_PARTS, consume_quota
+from quorate.ledger.rate_limits import RESULT_PARTS, check_quota, consume_quota
 from quorate.ledger.state import Escrow, OpenWindows, State, Upload, with_account
 from quorate.ledger.status_codes import Status, refuse_if
 from quorate.model.claim import Opening
@@ -97,6 +97,8 @@ def add_result_part(state: State, part: PostResultPart, opening: Opening) -> Sta
         is_full = part.left_bytes == 0 or (part.left_bytes > 0 and len(part.data) == RESULT_PART_BYTES)
         refuse_if(not is_full or part.offset != sum(map(len, parts)), Status.RESULT_MISMATCH, "not the next part")
         parts += (part.data,)
+    if state.rules.holds_deposits:  # an upload that the quota ends halfway would cost the member its deposit
+        check_quota(state, RESULT_PARTS, member, uses=1 + -(-part.left_bytes // RESULT_PART_BYTES))
     state = consume_quota(state, RESULT_PARTS, member)
     if not part.left_bytes:
         digests = tuple(map(blob_digest, split_result_and_log(parts, body.result_bytes)))

@@ -3,7 +3,8 @@ function that checks quoted signatures."""
 
 from __future__ import annotations
 
-from typing import Generic, NamedTuple, Protocol, TypeVar, cast
+from collections.abc import Callable
+from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar, cast
 
 from quorate.errors import InvalidField
 from quorate.ledger.ballots import Verify
@@ -40,14 +41,26 @@ class AuthenticatedTx(NamedTuple):
         return cast(_OfOneNetwork, self.value).network
 
 
+ProofCheck: TypeAlias = Callable[[], bool]
+"""Verifies the proof in one transaction. It is slow, reads no state, and has the same result on every machine."""
+Judge: TypeAlias = Callable[[Digest, ProofCheck], bool]
+
+
+def verify_at_once(key: Digest, check: ProofCheck) -> bool:
+    """Return whether the proof in the transaction with the id `key` is valid."""
+    return check()
+
+
 class BlockContext(NamedTuple):
     """The block of a transaction. `entropy32` was drawn when the block was made, so nobody knew it before.
-    `offenders` are validators against which there is new evidence."""
+    `offenders` are validators against which there is new evidence. `judge` returns the verdict on the proof in a
+    transaction, so that a node can verify it beforehand."""
 
     height: int
     time_ms: int
     entropy32: bytes
     offenders: tuple[NodeId, ...] = ()
+    judge: Judge = verify_at_once
 
 
 T = TypeVar("T", bound=Value)

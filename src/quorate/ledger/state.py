@@ -215,6 +215,25 @@ class UseReports(msgspec.Struct, frozen=True, omit_defaults=True):
     ended_ms: int = 0
 
 
+class Deposit(msgspec.Struct, frozen=True):
+    """What an account has put up for its load on the ledger in one job (`ledger.deposits`), from its balance and from
+    its stake. Of `posted_kib`, whole results and proofs are `needed_kib`, and its last upload has `unfinished_kib`.
+    `is_early`: it forced a round before the requester can have stalled."""
+
+    account: NodeId
+    balance_micro: int = 0
+    stake_micro: int = 0
+    posted_kib: int = 0
+    needed_kib: int = 0
+    unfinished_kib: int = 0
+    is_early: bool = False
+
+    @property
+    def held_micro(self) -> int:
+        """The whole deposit, in micro-credits."""
+        return self.balance_micro + self.stake_micro
+
+
 class Escrow(msgspec.Struct, frozen=True):
     """The money of one agreement. `balance_micro` includes `bond_micro`, the requester's bond. `deposit_micro` comes in
     addition, for a called contract. With a `settlement`, the escrow is closed and empty. `told_opened` and
@@ -240,6 +259,8 @@ class Escrow(msgspec.Struct, frozen=True):
     uses: UseReports | msgspec.UnsetType = msgspec.UNSET
     """Only while it is open, and only if the protocol of its draw pays for unfinished runs."""
     surety: Surety | msgspec.UnsetType = msgspec.UNSET
+    deposits: tuple[Deposit, ...] | msgspec.UnsetType = msgspec.UNSET
+    """Only while it is open. They are no part of `balance_micro`."""
 
     @property
     def agreement(self) -> Agreement:

@@ -69,6 +69,8 @@ class Row(NamedTuple, Generic[T]):
     """Anybody may post it without an account."""
     awaits_draw: bool = False
     """If it succeeds without an event, the next block draws the members, and sends answer and event together."""
+    has_proof: bool = False
+    """Its rule asks `BlockContext.judge` for a verdict, which a replica reaches beside its loop."""
 
 
 _ROWS: tuple[Row[Any], ...] = (
@@ -93,7 +95,7 @@ _ROWS: tuple[Row[Any], ...] = (
     Row(transaction.ForceReveal, forced_rounds.force_reveal),
     Row(transaction.PostResultPart, forced_rounds.post_result_part, is_new_work=True),
     Row(transaction.CloseForced, escrow_close.close_forced, is_open_to_sequencers=True),
-    Row(transaction.CheckProof, proofs.check_proof),
+    Row(transaction.CheckProof, proofs.check_proof, has_proof=True),
     Row(transaction.Equivocation, slashing.punish_equivocation),
     Row(transaction.DrawPanel, contract_panels.draw_panel, is_closed_to_removed=True, awaits_draw=True),
     Row(transaction.CallRoll, liveness_challenges.call_roll, is_closed_to_removed=True),
@@ -106,7 +108,7 @@ _ROWS: tuple[Row[Any], ...] = (
     Row(SignTicket, tickets.sign_ticket),
     Row(RedeemTicket, tickets.redeem_ticket),
     Row(AddNote, notes.add_note, is_new_work=True),
-    Row(SpendNote, notes.spend_note, is_new_work=True, is_closed_to_removed=True),
+    Row(SpendNote, notes.spend_note, is_new_work=True, is_closed_to_removed=True, has_proof=True),
     Row(ShieldPayouts, shielded_payouts.set_payout_order, is_new_work=True),
     Row(OpenChannel, channels.open_channel, is_new_work=True, is_closed_to_removed=True),
     Row(DrawChannel, channels.draw_channel),

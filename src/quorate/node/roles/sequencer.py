@@ -35,6 +35,7 @@ from quorate.node.node import Node
 from quorate.node.role import RoleCondition
 from quorate.node.roles.ledger.clock_guard import ClockGuard, silent_kernel
 from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
+from quorate.node.roles.ledger.proof_checks import Postponer
 from quorate.node.roles.ledger.replica import LedgerReplica, Submissions, answer_to
 from quorate.ports import KernelTime
 
@@ -184,8 +185,19 @@ class Sequencer(LedgerReplica):
         )
         batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their submitters repeat them
         now_ms = max(now_ms, self.records.marks.floor_ms)
-        context = build_next_context(self.state, now_ms, self.node.ports.entropy.draw(32))
-        self.record(produce_block(self.state, self.journal, batch, context, self._verify), batch, self._next, turn)
+        postponer = Postponer(self.proof_checks.verdicts.known)
+        context = build_next_context(self.state, now_ms, self.node.ports.entropy.draw(32))._replace(judge=postponer)
+        produced = produce_block(self.state, self.journal, batch, context, self._verify)
+        # A transaction whose proof has no verdict yet has changed nothing, and gets its answer in a later block.
+        decided = []
+        replies = []
+        for tx, reply in zip(batch, produced.replies, strict=True):
+            if tx.id in postponer.missing and reply.answer.status == Status.TOO_EARLY:
+                self._postpone(tx, postponer.missing[tx.id], self._next.submitters[tx.signer + tx.id])
+            else:
+                decided.append(tx)
+                replies.append(reply)
+        self.record(produced._replace(replies=tuple(replies)), decided, self._next, turn)
         if self.state.awaits_block:
             self.node.put(_at_once)
 

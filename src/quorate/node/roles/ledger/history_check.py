@@ -14,16 +14,20 @@ from quorate.errors import DiskFull, InvalidField, PeerError, WorldError
 from quorate.ledger.archive import Archive
 from quorate.ledger.blocks import Replayed, replay_block
 from quorate.ledger.event_log import Journal
+from quorate.ledger.rule import Judge, verify_at_once
 from quorate.ledger.snapshot import SnapshotHead, content_digest, pack_snapshot
 from quorate.ledger.state import State
 from quorate.node.roles.ledger.block_store import LedgerRecords, broken, log_refused
 from quorate.node.roles.ledger.history_settings import HistorySettings
+from quorate.node.roles.ledger.proof_checks import Postponer, Verdicts
 
 
-def replay_stored(state: State, journal: Journal, row: bytes, archive: Archive) -> Replayed:
+def replay_stored(
+    state: State, journal: Journal, row: bytes, archive: Archive, judge: Judge = verify_at_once
+) -> Replayed:
     """Replays a block of the sequencer's own store. Raises WorldError if it does not fit."""
     try:
-        return replay_block(state, journal, row, archive=archive)
+        return replay_block(state, journal, row, archive=archive, judge=judge)
     except (PeerError, InvalidField) as fault:
         raise broken(f"block {state.height + 1} cannot be replayed ({fault.field}: {fault.message})") from None
 
@@ -73,7 +77,20 @@ class HistoryCheck:
         first = state.height + 1
         for height in range(first, head.height + 1):
             async with self._pace.portion():
-                state = replay_stored(state, journal, self._records.block(height), self._records.archive).state
+                state = await self._replay(state, journal, self._records.block(height))
         if content_digest(await asyncio.to_thread(pack_snapshot, state, journal.edge())) != head.content:
             raise broken(f"the blocks {first} to {head.height} do not lead to the snapshot after them")
         return state
+
+    async def _replay(self, state: State, journal: Journal, row: bytes) -> State:
+        """Replays a block, and verifies its proofs anew in a thread. An attempt fails at the first proof without a
+        verdict, before it has changed the journal."""
+        verdicts = Verdicts()
+        while True:
+            postponer = Postponer(verdicts.known)
+            try:
+                return replay_stored(state, journal, row, self._records.archive, postponer).state
+            except WorldError:
+                if not postponer.missing:
+                    raise
+            await verdicts.verify(*postponer.missing.popitem())

@@ -14,7 +14,7 @@ import contextlib
 import logging
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from quorate.errors import DiskFull
@@ -25,7 +25,7 @@ from quorate.ledger.contracts import get_contract_head
 from quorate.ledger.liveness_challenges import RollCalls
 from quorate.ledger.obligations import list_obligations
 from quorate.ledger.reputation import get_score
-from quorate.ledger.rule import AuthenticatedTx
+from quorate.ledger.rule import AuthenticatedTx, ProofCheck
 from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status_codes import Status
 from quorate.ledger.sureties import free_stake_micro
@@ -41,7 +41,7 @@ from quorate.model.node_departure import AskObligations
 from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signed_statements import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, AskContract, AskStanding, Standing, StandingEntry
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn
@@ -53,6 +53,7 @@ from quorate.node.roles.ledger.evm_signer import EvmSigner
 from quorate.node.roles.ledger.history_check import HistoryCheck
 from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.ledger.posted_results import is_lent, keep_posted
+from quorate.node.roles.ledger.proof_checks import ProofChecks
 from quorate.node.roles.ledger.pruning import Pruner
 from quorate.node.roles.ledger.queries import LedgerQueries
 from quorate.node.roles.ledger.snapshots import Snapshots, replay_work
@@ -60,6 +61,7 @@ from quorate.node.telemetry.spans import ROOT, Span
 from quorate.ports import Row
 
 ROLL_AGAIN_MS = 1_000
+CANNOT_APPLY = "the ledger cannot apply it"
 
 
 class Submissions(NamedTuple):
@@ -89,6 +91,7 @@ class LedgerReplica(Role, ABC):
         self._awaiting: dict[bytes, set[NodeId]] = {}
         """Who brought the transactions that get their answer with the next block."""
         self.pace = pace
+        self.proof_checks = ProofChecks(node)
         self.records = LedgerRecords(node.ports.store, node.genesis, node.identity.bundle)
         self.snapshots = Snapshots(self.records, node.identity, pace)
         self._history = asyncio.Lock()
@@ -229,6 +232,22 @@ class LedgerReplica(Role, ABC):
             return
         self._order(tx, submitter, turn)
 
+    def _postpone(self, tx: AuthenticatedTx, check: ProofCheck, submitters: Iterable[NodeId]) -> None:
+        """Verifies the proof in a transaction beside the loop, and then takes the transaction again."""
+        keys = self.state.bundle(tx.signer)
+        waiting = sorted(submitters)
+
+        def resume(has_verdict: bool, turn: Turn) -> None:
+            # If the signer's keys were replaced or a stamp was dropped meanwhile, only a repetition is good.
+            has_stamps = all(self.node.stamps.find(signed.stamp) for signed in (tx.signed, *quoted(tx.value)))
+            for submitter in waiting:
+                if not has_verdict:
+                    turn.send(submitter, answer_to(tx, Status.MALFORMED, CANNOT_APPLY), after_save=False)
+                elif has_stamps and self.state.bundle(tx.signer) == keys:
+                    self._posted(tx, submitter, turn)
+
+        self.proof_checks.add(tx, check, resume)
+
     @abstractmethod
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
         """Puts a transaction on its way into a block."""
@@ -280,7 +299,7 @@ class LedgerReplica(Role, ABC):
     def refuse_unforeseen(self, tx: AuthenticatedTx, submitted: Submissions, turn: Turn) -> None:
         """Answers a transaction that caused an unforeseen error. No block records it."""
         for submitter in sorted(submitted.submitters[tx.signer + tx.id]):
-            turn.send(submitter, answer_to(tx, Status.MALFORMED, "the ledger cannot apply it"), after_save=False)
+            turn.send(submitter, answer_to(tx, Status.MALFORMED, CANNOT_APPLY), after_save=False)
 
     def _save_block(self, produced: Produced, block: Block, submitted: Submissions, turn: Turn) -> None:
         """Saves the block and the rows that will never change again. These rows are removed from memory after the

@@ -151,7 +151,11 @@ class LedgerApplication:
         for offender in context.offenders:
             log.warning("validator %s has voted twice or dealt a wrong share, and loses its stake", offender.hex()[:8])
         submissions = self._submissions(decided.entries[bool(self._point.block) :])
-        produced = self._produce(submissions, context, turn)
+        verdicts = replica.proof_checks.verdicts
+        verify = partial(self._reader.signers.check_quoted, replica.state, submissions.stamps)
+        with contextlib.suppress(Exception):  # the block meets the error again
+            await verdicts.verify_block(replica.state, submissions.transactions, context, verify)
+        produced = self._produce(submissions, context._replace(judge=verdicts.judge), verify, turn)
         replica.record(produced, submissions.transactions, submissions, turn)
         if decided.time_ms < self._node.ports.clock.now_ms() - 2 * CLOCK_SKEW_MS_MAX:
             turn.later.clear()  # this node catches up, and nobody waits for these answers
@@ -179,9 +183,8 @@ class LedgerApplication:
                 submissions.add(tx, entry.courier)
         return submissions
 
-    def _produce(self, submissions: Submissions, context: BlockContext, turn: Turn) -> Produced:
+    def _produce(self, submissions: Submissions, context: BlockContext, verify: Verify, turn: Turn) -> Produced:
         state, journal = self._replica.state, self._replica.journal
-        verify = partial(self._reader.signers.check_quoted, state, submissions.stamps)
         with contextlib.suppress(Exception):  # the search for its cause meets the error again
             return produce_block(state, journal, submissions.transactions, context, verify)
         journal.truncate(state.events)

@@ -18,11 +18,12 @@ from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.threshold_coin import public_key
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.jobs.ledger_refusals import format_refusal
-from quorate.ledger.blocks import Overdue, Produced
+from quorate.ledger.apply import apply
+from quorate.ledger.blocks import Overdue, Produced, build_next_context
 from quorate.ledger.consensus_entries import encode_entry
-from quorate.ledger.rule import AuthenticatedTx
+from quorate.ledger.rule import AuthenticatedTx, ProofCheck
 from quorate.ledger.status_codes import Status
-from quorate.ledger.transactions import read_transaction
+from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.ledger.validator_changes import awaits_endorsement
 from quorate.model.codec import Value
 from quorate.model.effects import Post
@@ -36,6 +37,7 @@ from quorate.node.node import Node
 from quorate.node.role import RoleCondition
 from quorate.node.roles.ledger.clock_guard import ClockGuard, silent_kernel
 from quorate.node.roles.ledger.history_settings import USUAL_PACE, HistorySettings
+from quorate.node.roles.ledger.proof_checks import Postponer
 from quorate.node.roles.ledger.replica import ROLL_AGAIN_MS, LedgerReplica, Submissions, answer_to
 from quorate.node.roles.validator.application import LedgerApplication
 from quorate.ports import Consensus, KernelTime
@@ -163,12 +165,24 @@ class Validator(LedgerReplica):
             text = "too many of its transactions were refused or repeated, so the next ones must wait"
             self.node.fault_log.write(logging.WARNING, submitter.hex()[:8], text, kind="waste")
             return  # without an answer, the submitter repeats it
-        if all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
+        if check := self._find_missing_check(tx):
+            self._postpone(tx, check, (submitter,))
+        elif all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
             self._waiting[submitter, tx.signed.stamp].append(tx)
             if len(self._under_way) < UNDER_WAY_MAX:
                 self._under_way[key] = self.application.height + UNDER_WAY_BLOCKS
         else:
             turn.send(submitter, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
+
+    def _find_missing_check(self, tx: AuthenticatedTx) -> ProofCheck | None:
+        """Returns the check of a proof that the next block would have to wait for, if it had this transaction."""
+        if not TRANSACTIONS[tx.signed.noun].has_proof:
+            return None
+        postponer = Postponer(self.proof_checks.verdicts.known)
+        context = build_next_context(self.state, self.node.ports.clock.now_ms(), bytes(32))
+        with contextlib.suppress(Exception):  # its block meets the error again, and refuses the transaction
+            apply(self.state, tx, context._replace(judge=postponer), self.node.envelope_codec.verify)
+        return postponer.missing.get(tx.id)
 
     def on_turn_end(self, turn: Turn) -> None:
         self.clock_guard.poll(turn)
