@@ -10,6 +10,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
+from tests.products.anonymity.world.test_note_attacks import spends_of_one_note
 from tests.support.proved_jobs import proved_draft
 from tests.world.clock import VirtualLoop
 from tests.world.test_ledger_history import FORGETFUL
@@ -23,6 +25,7 @@ from quorate.model.units import MicroCredits, Millis, NodeId
 from quorate.node.roles.ledger import proof_checks
 from quorate.node.roles.validator.role import Validator
 from quorate.verify import proved_claims
+from quorate.verify.stark import notes
 
 pytestmark = pytest.mark.slow
 
@@ -130,6 +133,25 @@ def test_the_check_of_old_blocks_verifies_proofs_anew_beside_the_loop(monkeypatc
 
     play(story, providers=1, proofs=True, requesters={"never_acknowledges": 1}, pace=FORGETFUL)
     assert (verifier.in_thread, verifier.on_loop) == (2, 0)
+
+
+def test_the_proof_of_a_note_is_verified_beside_the_loop_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    verify = notes.is_valid_spend
+    on_loop = []
+
+    def watched(*given: Any) -> bool:
+        on_loop.append(is_in_replica())
+        return verify(*given)
+
+    async def story(world: World) -> None:
+        (true,) = await spends_of_one_note(world, 1)
+        false = replace(true.spend, proof=b"1", receiver=world.computers["p00"].node_id)
+        assert await world.post("node0", false) == "note_forged"
+
+    monkeypatch.setattr(notes, "is_valid_spend", watched)
+    play(story, providers=1, proofs=True)
+    assert on_loop
+    assert not any(on_loop)
 
 
 def test_signers_take_turns_in_a_bounded_queue_that_survives_a_failed_check() -> None:

@@ -167,7 +167,10 @@ def test_liars_lose_their_bonds_earn_nothing_and_the_job_takes_nothing_weaker(li
     assert paid(world, job) == []
     assert {member for _, member in world.money.slashed} == world.town.liars()
     for liar in world.town.liars():
-        assert world.money.state.accounts[liar].stake_micro == STAKE_MICRO - BOND_MICRO
+        account = world.money.state.accounts[liar]
+        lost = {moved.why: -moved.amount_micro for moved in account.movements}
+        assert lost.keys() == {"false proof", "proof check"}
+        assert account.stake_micro == STAKE_MICRO - BOND_MICRO - lost["proof check"]
 
 
 @pytest.mark.parametrize(
