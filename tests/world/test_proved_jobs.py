@@ -169,8 +169,12 @@ def test_liars_lose_their_bonds_earn_nothing_and_the_job_takes_nothing_weaker(li
     for liar in world.town.liars():
         account = world.money.state.accounts[liar]
         lost = {moved.why: -moved.amount_micro for moved in account.movements}
-        assert lost.keys() == {"false proof", "proof check"}
-        assert account.stake_micro == STAKE_MICRO - BOND_MICRO - lost["proof check"]
+        assert lost.pop("false proof") == BOND_MICRO
+        assert "proof check" in lost
+        # The liar of the second round forces it too late to count as early.
+        is_first = liar == state_of(world, job).rounds[0].slots[0].member
+        assert ("lost deposit" in lost) == (is_first and lie in ("hasty_winner", "sore_loser"))
+        assert account.stake_micro == STAKE_MICRO - BOND_MICRO - sum(lost.values())
 
 
 @pytest.mark.parametrize(
