@@ -117,7 +117,7 @@ def test_what_a_job_says_in_public_fetches_nothing(file: Path) -> None:
         assert await fetch(node, address, 0, 100, Millis(5_000)) is None
         holder = next(one for one in providers(world) if one.disk.chunks.files).node_id
         assert await fetch(holder, draft.data[0].digest, 0, 100, Millis(5_000)) is None
-        assert await fetch(holder, address, 0, 100, Millis(5_000))
+        assert await fetch(holder, address, 0, 100, Millis(5_000)) is None
 
     play(story, providers=4)
 

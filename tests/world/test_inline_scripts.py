@@ -34,13 +34,13 @@ def test_pieces_fit_into_parcels_and_join_to_the_same_blobs(size: int) -> None:
 
 @pytest.mark.parametrize("case", ["sealed", "public", "too large", "limited bandwidth", "older providers"])
 def test_members_fetch_every_input_but_that_of_a_sealed_script(case: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    fetchers, fetch = set[Fetcher](), Fetcher.fetch
+    fetchers, fetch = set[Fetcher](), Fetcher.fetch_from_owner
 
-    async def note_and_fetch(self: Fetcher, digests: Any, *more: Any, **named: Any) -> Any:
-        fetchers.update([self] if digests else [])
-        return await fetch(self, digests, *more, **named)
+    async def note_and_fetch(self: Fetcher, *wish: Any) -> Any:
+        fetchers.add(self)
+        return await fetch(self, *wish)
 
-    monkeypatch.setattr(Fetcher, "fetch", note_and_fetch)
+    monkeypatch.setattr(Fetcher, "fetch_from_owner", note_and_fetch)
     offering(monkeypatch, *[{"bandwidth_bytes_per_s": MIB}] * 3)
     if case == "older providers":
         monkeypatch.setattr(envelopes, "join_pieces", iter)

@@ -30,7 +30,7 @@ pytestmark = pytest.mark.slow
 DAY_S = 86_400
 LARGE = b"large enough for a file" * 2_000
 COUNTER = assemble((Path(__file__).parents[2] / "examples" / "contracts" / "counter.mha").read_text())
-FOR_EVER = {"believed", "own_offer"}
+FOR_EVER = {"believed", "own_offer", "blob_readers_added"}
 OF_OFFERS = {"offer", "stamp", "calendar", "last_use"}
 """Providers go on making offers."""
 

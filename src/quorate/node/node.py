@@ -515,7 +515,7 @@ class Node:
             return
         for inline_blob in opened.inline_blobs:
             for role in self.roles:
-                role.on_inline_blob(inline_blob)
+                role.on_inline_blob(sender, inline_blob)
         for received in opened.messages:
             yield
             if counter := self.quorum_reads.readers.get(received.type_tag):

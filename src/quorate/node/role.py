@@ -44,7 +44,7 @@ class Role:
         """The messages that this role reads, and what reads them. Several roles may read the same kind of message."""
         return {}
 
-    def on_inline_blob(self, data: bytes) -> None:
+    def on_inline_blob(self, sender: NodeId, data: bytes) -> None:
         """Called for each small blob that arrived with messages."""
 
     def may_download(self, peer: NodeId, digest: Digest) -> bool:

@@ -34,10 +34,12 @@ class BlobCache:
         if len(data) <= INLINE_BYTES_MAX and digest not in self._held:
             self._held[digest] = data
 
-    def hold_inline(self, data: bytes) -> None:
-        """Keep a blob that came with a brief."""
+    def hold_inline(self, sender: NodeId, data: bytes) -> None:
+        """Keep a blob that came with a brief, and note that its sender has the bytes."""
         if len(data) <= PIECED_BLOB_BYTES_MAX:
-            self._held.setdefault(blob_digest(data), data)
+            digest = blob_digest(data)
+            self._held.setdefault(digest, data)
+            self._node.fetcher.sent[sender, digest] = True
 
     def in_memory(self, digest: Digest) -> bytes | None:
         return self._held.get(digest)

@@ -12,6 +12,7 @@ from quorate.model.grant import did_of
 from quorate.model.offer import CREDENTIALS_MAX
 from quorate.model.units import Digest
 from quorate.node.node import Node
+from quorate.node.roles.provider.blob_readers import ANYBODY, add_reader
 from quorate.node.roles.provider.offer_publisher import OfferPublisher
 from quorate.node.trust_store import TrustStore
 
@@ -31,6 +32,7 @@ class CredentialPublisher:
             digests = tuple(map(blob_digest, shown))
             if shown and (digests, offer_ms) != self._stored:
                 await self._node.ports.blobs.put_many(shown)
+                add_reader(self._node.expiry_index, ANYBODY, digests)
             self._stored = digests, offer_ms
         return self._stored[0]
 

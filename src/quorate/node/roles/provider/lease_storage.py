@@ -21,23 +21,20 @@ from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.node_departure import Obligations
 from quorate.model.transaction import ForceReveal
-from quorate.model.units import Digest
+from quorate.node.roles.provider.blob_readers import list_outputs, list_reader_rows
 from quorate.node.rows import pack
 from quorate.node.state_machines import MachineKind, Needs, RetentionRule
 from quorate.ports import Row
-from quorate.verify.claims import needs_proof
 
 
 def _needs(state: LeaseState) -> Needs:
     if state.refusal:
         return Needs()  # its brief may be anything
     brief = state.context
-    made = (state.body.result_digest, state.body.log_digest) if state.body else ()
-    proof = (Digest(state.body.evidence),) if state.body and needs_proof(state.body, state.terms) else ()
     later = filter(None, (state.commit, state.close, state.delivery_ack))
     statements = (state.assignment, brief.job, brief.agreement, *brief.escrow.checkpoints, *later)
     given = (digest for _, digest in blobs_of(state.job))
-    return Needs((*given, *made, *proof), statements)
+    return Needs((*given, *list_outputs(state)), statements, list_reader_rows(state))
 
 
 def _archived(state: LeaseState) -> bytes:

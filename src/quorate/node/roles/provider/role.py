@@ -49,8 +49,6 @@ from quorate.model.transaction import (
     Settle,
 )
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.bandwidth import bandwidth_of
-from quorate.node.blob_fetcher import FetchLimits
 from quorate.node.fault_log import ends_node
 from quorate.node.kept_results import answer_requester
 from quorate.node.loop_turn import Turn
@@ -58,6 +56,7 @@ from quorate.node.node import Node
 from quorate.node.plugins import ProviderPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
 from quorate.node.roles.provider.assignment_checks import policy_refusal, refusal_of
+from quorate.node.roles.provider.blob_access import JobBlobs
 from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.credential_publisher import CredentialPublisher
 from quorate.node.roles.provider.dependencies import ProviderResources
@@ -104,6 +103,7 @@ class Provider(Role):
         self.publisher: OfferPublisher
         self.runs: Runs
         self.held = BlobCache(node)
+        self._job_blobs = JobBlobs(node, lambda key: self.leases.live.get(key))
         self._uploads = ResultUploads(node, self.held)
         self.earning = PayeeChannels(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
         self._spans = LeaseSpans(node)
@@ -128,6 +128,7 @@ class Provider(Role):
         return next((plugin for plugin in self._plugins if isinstance(plugin, kind)), None)
 
     async def open(self) -> None:
+        self._job_blobs.open()
         await self.engine.start()
         if self.enclave is None:
             measured = await self._resources.measure(self.engine)
@@ -235,8 +236,7 @@ class Provider(Role):
         self.publisher.publish()  # a newcomer learns its neighbourhood with its admission
 
     def may_download(self, peer: NodeId, digest: Digest) -> bool:
-        """A refusal would keep nothing secret: any member can name the digest in a job, and have it printed here."""
-        return True
+        return self._job_blobs.may_download(peer, digest)
 
     def list_awaiting_peers(self) -> frozenset[NodeId]:
         return frozenset(state.node for state in self.leases.live.values() if lease.is_at_work(state))
@@ -269,8 +269,8 @@ class Provider(Role):
             DeliveryAck: self._heard,
         }
 
-    def on_inline_blob(self, data: bytes) -> None:
-        self.held.hold_inline(data)
+    def on_inline_blob(self, sender: NodeId, data: bytes) -> None:
+        self.held.hold_inline(sender, data)
 
     def _remember(self, message: Message, turn: Turn) -> None:
         """Keeps a brief until its assignment arrives, usually in the same envelope."""
@@ -324,6 +324,7 @@ class Provider(Role):
 
     def _changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
         self._spans.changed(key, state, turn)
+        self._job_blobs.note_state(state, turn)
         self.earning.changed(key, state, turn)
         self._reveal_routes.note_state(state, turn)
         self._stale_leases.watch()
@@ -440,21 +441,21 @@ class Provider(Role):
         self.leases.step(key, lease.Checked(refusal), turn)
 
     def _fetch(self, key: bytes, effect: Fetch, turn: Turn) -> None:
-        lacking = tuple(digest for digest in effect.digests if not self.held.has(digest))
+        def is_ready(digest: Digest) -> bool:
+            # A job could otherwise name the digest of another's blob, and have its program print the bytes.
+            return self.held.has(digest) and self._job_blobs.may_read(state.node, digest)
+
+        state = self.leases.live[key]
+        lacking = tuple(digest for digest in effect.digests if not is_ready(digest))
         if lacking:
             self.leases.step(key, lease.Lingering(), turn)
-            turn.after.append(lambda: self._download(key, lacking, effect.sources))
+            turn.after.append(lambda: self._download(state, lacking))
         else:
             self.leases.step(key, lease.Fetched(()), turn)
 
-    async def _download(self, key: bytes, digests: tuple[Digest, ...], sources: tuple[NodeId, ...]) -> None:
-        live = self.leases.live
-        cap = bandwidth_of(live[key].job.core.resources.bandwidth_bytes_per_s if key in live else 0)
-        # Behind hubs, the other members are seldom peers, although they are the most likely to have the blobs.
-        fellows = set(live[key].members if key in live else ()) - {self.node.node_id}
-        others = self.node.peers() | fellows
-        missing = await self.node.fetcher.fetch(digests, sources, others, lambda: key in live, allowed=FetchLimits(cap))
-        self._notify(key, lease.Fetched(missing))
+    async def _download(self, state: LeaseState, digests: tuple[Digest, ...]) -> None:
+        missing = await self._job_blobs.fetch(state, digests)
+        self._notify(state.agreement_id, lease.Fetched(missing))
 
     def _notify(self, key: bytes, event: LeaseEvent) -> None:
         self.node.put(lambda turn: self.leases.step(key, event, turn))
