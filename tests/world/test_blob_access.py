@@ -175,6 +175,24 @@ def test_each_node_sends_a_blob_once() -> None:
     play(story, providers=1, nodes=2)
 
 
+def test_a_restarted_provider_continues_its_download() -> None:
+    async def story(world: World) -> None:
+        provider = world.computers["p00"]
+        name = name_loan(world.nodes[0].node_id, blob_digest(LARGE))
+        sent = count_sent(world.nodes[0])
+        job = await world.submit(draft(LARGE, 0))
+        await until(lambda: provider.disk.blobs.received(name), 0.0001)
+        await provider.kill()
+        await asyncio.sleep(1)
+        kept_bytes = provider.disk.blobs.received(name)
+        sent.clear()
+        await provider.start()
+        assert await world.result(job) == LARGE[::-1]
+        assert sent[blob_digest(LARGE)] == len(LARGE) - kept_bytes < len(LARGE)
+
+    play(story, providers=1)
+
+
 @pytest.mark.parametrize("protocol", [12, 13])
 def test_a_fellow_sends_in_the_place_of_a_silent_node(protocol: int) -> None:
     """One member has the input from another node's job, and one lacks it."""
@@ -197,6 +215,7 @@ def test_a_fellow_sends_in_the_place_of_a_silent_node(protocol: int) -> None:
 
 def test_a_third_party_disputes_a_public_job_whose_node_is_away() -> None:
     async def story(world: World) -> None:
+        await run(world, draft(SMALL, 1), 1)  # the accuser has the program, which no provider stores if it is small
         job = await run(world, draft(LARGE, 0, is_disputable=True))
         assert await list_readers(world, state_of(world, job).acknowledged[0]) == {"node0"}
         await world.nodes[0].kill()

@@ -5,8 +5,6 @@ not come. The fastest holder with a free hand gets the next range, and a late ra
 Ranges go to the disk in order, so an interrupted download continues where it stopped.
 
 Only a whole blob can be checked. After a wrong digest the holders are asked one at a time, which shows who lied.
-
-A download also shows who has the bytes. It counts for a peer only if it, or lenders on its behalf, sent them all.
 """
 
 from __future__ import annotations
@@ -15,9 +13,6 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
-
-from blake3 import blake3
-from cachetools import LRUCache
 
 from quorate.errors import QuorateError
 from quorate.model.units import Digest, NodeId
@@ -35,7 +30,6 @@ LATE_S = 1.0
 ABSENCE_S_MAX = 60.0
 """A holder that gives no answer for this long is not asked again. That is enough for a restart or a short cut."""
 DISK_TRIES = 12
-SENT_MAX = 4_096
 
 
 class BlobStore(Blobs, Downloads, Protocol):
@@ -53,17 +47,19 @@ _ALL = FetchLimits()
 
 
 class BlobOwner(NamedTuple):
-    """A node that claims to have a blob. The `lenders` may send it on that node's behalf, and know it as `name`."""
+    """A node that claims to have a blob. Its download is kept apart under `name`. The `lenders` may send the blob on
+    that node's behalf, and are asked for `name_at_lenders`."""
 
     node: NodeId
-    lenders: Sequence[NodeId]
     name: Digest
+    lenders: Sequence[NodeId]
+    name_at_lenders: Digest
 
 
 class Fetcher:
     """Downloads for one node. Jobs that need the same blob share one. Holders that nobody named have places of their
     own, so that strangers cannot hold up a job. `line` is the bandwidth of the whole node, if its operator has
-    capped it. `sent` has the peers that have recently sent a whole blob, each with its digest."""
+    capped it."""
 
     def __init__(self, store: BlobStore, transport: Transport, size_max: int) -> None:
         self.store = store
@@ -72,8 +68,6 @@ class Fetcher:
         self.ranges = PeerRanges(transport)
         self.places_of_sources, self.places_of_others = DownloadPlaces(PLACES), DownloadPlaces(PLACES)
         self.under_way: dict[Digest, tuple[_Download, asyncio.Future[bool]]] = {}
-        self.sent = LRUCache[tuple[NodeId, Digest], bool](SENT_MAX)
-        self._proofs: dict[tuple[NodeId, Digest], tuple[_Download, asyncio.Future[bool]]] = {}
 
     async def fetch(
         self,
@@ -94,39 +88,17 @@ class Fetcher:
         return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
 
     async def fetch_from_owner(
-        self,
-        digest: Digest,
-        owner: BlobOwner,
-        is_proved: Callable[[], bool],
-        wanted: Callable[[], bool],
-        cap: Bandwidth | None,
+        self, digest: Digest, owner: BlobOwner, wanted: Callable[[], bool], cap: Bandwidth | None
     ) -> bool:
-        """Fetch a blob, and return whether it is here and `owner` has proved that it has the bytes too.
+        """Fetch a blob even if it is already here, and return whether `owner` and its lenders have sent all of it.
 
-        Unless the owner `is_proved` by then, it has to send even a blob that is already here. That copy is only hashed.
-        """
-        waiter = _Waiter(wanted, cap, self.size_max)
-        if not await self.store.has(digest):
-            if digest not in self.under_way:
-                self._begin(digest, _Download(self, self.store, digest, list(owner.lenders), owner))
-            if not await self._shared(digest, (owner.node,), (), waiter, ABSENCE_S_MAX):
-                return False
-        if is_proved():
-            return True
-        key = (owner.node, digest)
-        if key not in self._proofs:
-            proof = _Download(self, _HashedBytes(), digest, list(owner.lenders), owner)
-            self._proofs[key] = proof, asyncio.ensure_future(self._run_proof(key, proof))
-        proof, task = self._proofs[key]
-        proof.join((owner.node,), waiter, ABSENCE_S_MAX)
+        Only jobs of that owner share the download, so nobody gains a blob from the bytes that another has sent."""
+        if owner.name not in self.under_way:
+            target = _NamedDownload(self.store, owner.name)
+            self._begin(owner.name, _Download(self, target, digest, list(owner.lenders), owner.name_at_lenders))
+        download, task = self.under_way[owner.name]
+        download.join((owner.node,), _Waiter(wanted, cap, self.size_max), ABSENCE_S_MAX)
         return await asyncio.shield(task)
-
-    async def _run_proof(self, key: tuple[NodeId, Digest], proof: _Download) -> bool:
-        try:
-            return await proof.run()
-        finally:
-            proof.close()
-            del self._proofs[key]
 
     async def fetch_into(
         self, store: Downloads, digest: Digest, size_max: int, sources: Sequence[NodeId], others: Sequence[NodeId]
@@ -173,8 +145,8 @@ class Fetcher:
         download.join(sources, waiter, absence_s)
         return await asyncio.shield(task)
 
-    def _begin(self, digest: Digest, download: _Download) -> None:
-        self.under_way[digest] = download, asyncio.ensure_future(self._run(digest, download))
+    def _begin(self, name: Digest, download: _Download) -> None:
+        self.under_way[name] = download, asyncio.ensure_future(self._run(name, download))
 
     async def _run(self, digest: Digest, download: _Download) -> bool:
         try:
@@ -189,32 +161,31 @@ class Fetcher:
             del self.under_way[digest]
 
 
-class _HashedBytes:
-    """The `Downloads` of one blob that is checked and not stored."""
+class _NamedDownload:
+    """The `Downloads` of one blob whose pieces are stored under `name`. The whole blob is stored under its digest."""
 
-    def __init__(self) -> None:
-        self._hasher = blake3()
-        self._size_bytes = 0
+    def __init__(self, store: Downloads, name: Digest) -> None:
+        self._store = store
+        self._name = name
 
     def received(self, digest: Digest) -> int:
-        return self._size_bytes
+        return self._store.received(self._name)
 
     async def append(self, digest: Digest, offset: int, data: bytes) -> int:
-        self._hasher.update(data)
-        self._size_bytes += len(data)
-        return self._size_bytes
+        return await self._store.append(self._name, offset, data)
 
     async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
-        return self._hasher.digest() == digest
+        return await self._store.finish(digest, self._name)
 
     async def discard(self, digest: Digest) -> None:
-        self._hasher.reset()
-        self._size_bytes = 0
+        await self._store.discard(self._name)
 
 
 @dataclass(slots=True)
 class _Holder:
     places: DownloadPlaces
+    name: Digest
+    """What this holder is asked for."""
     absent_since: float | None = None
     rests_until: float = 0.0
 
@@ -232,21 +203,22 @@ class _Question(NamedTuple):
 
 
 class _Download:
-    """One blob on its way. `_authors` sent what is on the disk; None stands for those of an earlier download.
-
-    With an `owner`, the `others` are asked on its behalf, and `_lenders` has those that agreed."""
+    """One blob on its way. `_authors` sent what is on the disk; None stands for those of an earlier download."""
 
     def __init__(
-        self, fetcher: Fetcher, store: Downloads, digest: Digest, others: list[NodeId], owner: BlobOwner | None = None
+        self,
+        fetcher: Fetcher,
+        store: Downloads,
+        digest: Digest,
+        others: list[NodeId],
+        name_at_others: Digest | None = None,
     ) -> None:
-        self._owner = owner
-        self._name_at_others = owner.name if owner else digest
-        self._lenders: set[NodeId] = set()
         self._fetcher = fetcher
         self._target = store
         self._ranges = fetcher.ranges
         self._digest = digest
         self._others = others
+        self._name_at_others = name_at_others or digest
         self._now = asyncio.get_running_loop().time
         self._began = self._now()
         self._waiters: list[_Waiter] = []
@@ -264,8 +236,7 @@ class _Download:
         self._waiters.append(waiter)
         self._absence_s = max(self._absence_s, absence_s)
         for source in sources:
-            self._lenders.discard(source)  # from now on it sends for a job of its own
-            self._holders.setdefault(source, _Holder(self._fetcher.places_of_sources))
+            self._holders.setdefault(source, _Holder(self._fetcher.places_of_sources, self._digest))
 
     async def run(self) -> bool:
         self._resume_from_disk()
@@ -280,17 +251,9 @@ class _Download:
                 await asyncio.sleep(PAUSE_S)
             self._take_answers()
             if await self._store():
-                self._note_sender()
                 return True
         await self._target.discard(self._digest)
         return False
-
-    def _note_sender(self) -> None:
-        """Note the owner or source that has sent everything. A peer that only joined the download proves nothing."""
-        senders = {self._owner.node if self._owner and peer in self._lenders else peer for peer in self._authors}
-        sender = senders.pop()
-        if sender is not None and not senders:
-            self._fetcher.sent[sender, self._digest] = True
 
     def _is_wanted(self) -> bool:
         return any(waiter.is_wanted() for waiter in self._waiters)
@@ -340,7 +303,7 @@ class _Download:
                 if len(self._parts[offset][1]) < RANGE_BYTES:
                     return
             elif peer := next((peer for peer in holders if self._may_ask(peer, offset)), None):
-                asked = self._range(peer, self._holders[peer].places, offset)
+                asked = self._range(peer, self._holders[peer], offset)
                 self._asked[asyncio.ensure_future(asked)] = _Question(peer, offset, self._now())
 
     def _may_ask(self, peer: NodeId, offset: int) -> bool:
@@ -352,11 +315,10 @@ class _Download:
         late_s = max(PAUSE_S, 2 * self._ranges.took_s.get(peer, LATE_S / 2))
         return all(one.holder != peer and now >= one.began + late_s for one in asked if one.offset == offset)
 
-    async def _range(self, peer: NodeId, places: DownloadPlaces, offset: int) -> bytes | QuorateError | None:
-        name = self._name_at_others if peer in self._lenders else self._digest
+    async def _range(self, peer: NodeId, holder: _Holder, offset: int) -> bytes | QuorateError | None:
         try:
-            async with places.of(peer):
-                return await self._ranges.fetch(peer, name, offset, RANGE_BYTES)
+            async with holder.places.of(peer):
+                return await self._ranges.fetch(peer, holder.name, offset, RANGE_BYTES)
         except QuorateError as fault:
             return fault
 
@@ -365,9 +327,8 @@ class _Download:
     def _take_answers(self) -> None:
         for probe in [probe for probe in self._probes if probe.done()]:
             peer = self._probes.pop(probe)
-            if probe.result() and peer not in self._holders:
-                self._holders[peer] = _Holder(self._fetcher.places_of_others)
-                self._lenders.add(peer)
+            if probe.result():
+                self._holders.setdefault(peer, _Holder(self._fetcher.places_of_others, self._name_at_others))
         for task in [task for task in self._asked if task.done()]:
             question, part = self._asked.pop(task), task.result()
             if part is None or question.holder not in self._holders:

@@ -11,6 +11,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
+from cachetools import LRUCache
+
 from quorate.crypto import digests
 from quorate.errors import QuorateError
 from quorate.execute.kinds import blobs_of
@@ -20,12 +22,13 @@ from quorate.node.bandwidth import bandwidth_of
 from quorate.node.blob_fetcher import BlobOwner
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.roles.provider.blob_readers import add_rows, is_reader, list_reader_rows
+from quorate.node.roles.provider.blob_readers import add_reader, add_rows, is_reader, list_reader_rows
 from quorate.node.roles.provider.lease_storage import LEASE
 from quorate.node.rows import unpack
 
 LOAN_NAMES_PROTOCOL = 13
 """Under an earlier protocol, a fellow member may be of a release that knows a blob only by its digest."""
+INLINE_MAX = 4_096
 HAS_READERS = ("blob_readers_added", b"of earlier leases")
 
 
@@ -45,6 +48,7 @@ class JobBlobs:
         self._node = node
         self._index = node.expiry_index
         self._find_lease = find_lease
+        self._sent_inline = LRUCache[tuple[NodeId, Digest], bool](INLINE_MAX)
         self._names: dict[bytes, dict[Digest, Digest]] = {}
         """For each open lease, the digests of the blobs that it lends, by the names under which fellows ask."""
         self._lending: dict[Digest, set[bytes]] = {}
@@ -64,7 +68,7 @@ class JobBlobs:
 
     def may_read(self, peer: NodeId, digest: Digest) -> bool:
         """Return whether `peer` may download the blob, and use it in a job without sending it."""
-        if peer == self._node.node_id or digest == digests.EMPTY_BLOB or self._node.fetcher.sent.get((peer, digest)):
+        if peer == self._node.node_id or digest == digests.EMPTY_BLOB or self._sent_inline.get((peer, digest)):
             return True
         # Only the programs and states of contracts are held.
         return is_reader(self._index, peer, digest) or self._index.is_held(digest)
@@ -74,6 +78,10 @@ class JobBlobs:
         if self.may_read(peer, digest) or self._find_loan(peer, digest) is not None:
             return True
         return any(kept.data == digest and kept.reader == peer for kept in self._node.data.kept.values())
+
+    def note_inline(self, sender: NodeId, digest: Digest) -> None:
+        """Note that a blob came with a message. It gets no row yet, or any peer could fill the disk without a job."""
+        self._sent_inline[sender, digest] = True
 
     def note_state(self, state: LeaseState, turn: Turn) -> None:
         key = state.agreement_id
@@ -96,10 +104,15 @@ class JobBlobs:
             return self._find_lease(state.agreement_id) is not None
 
         async def fetch_one(digest: Digest) -> bool:
-            name = name_loan(state.node, digest) if node.members.protocol >= LOAN_NAMES_PROTOCOL else digest
-            owner = BlobOwner(state.node, fellows, name)
-            is_proved = partial(self.may_read, state.node, digest)
-            return await node.fetcher.fetch_from_owner(digest, owner, is_proved, is_wanted, cap)
+            if await node.ports.blobs.has(digest) and self.may_read(state.node, digest):
+                return True
+            name = name_loan(state.node, digest)
+            name_at_fellows = name if node.members.protocol >= LOAN_NAMES_PROTOCOL else digest
+            owner = BlobOwner(state.node, name, fellows, name_at_fellows)
+            if not await node.fetcher.fetch_from_owner(digest, owner, is_wanted, cap):
+                return False
+            add_reader(self._index, state.node, (digest,))
+            return True
 
         came = await asyncio.gather(*map(fetch_one, wanted))
         return tuple(digest for digest, is_here in zip(wanted, came, strict=True) if not is_here)

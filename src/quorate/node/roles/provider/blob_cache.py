@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from cachetools import FIFOCache, LRUCache
 
-from quorate.crypto.digests import blob_digest
 from quorate.messaging.blob_pieces import PIECED_BLOB_BYTES_MAX
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.units import Digest, NodeId
@@ -34,12 +33,10 @@ class BlobCache:
         if len(data) <= INLINE_BYTES_MAX and digest not in self._held:
             self._held[digest] = data
 
-    def hold_inline(self, sender: NodeId, data: bytes) -> None:
-        """Keep a blob that came with a brief, and note that its sender has the bytes."""
+    def hold_inline(self, digest: Digest, data: bytes) -> None:
+        """Keep a blob that came with a brief."""
         if len(data) <= PIECED_BLOB_BYTES_MAX:
-            digest = blob_digest(data)
             self._held.setdefault(digest, data)
-            self._node.fetcher.sent[sender, digest] = True
 
     def in_memory(self, digest: Digest) -> bytes | None:
         return self._held.get(digest)

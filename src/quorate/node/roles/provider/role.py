@@ -270,7 +270,9 @@ class Provider(Role):
         }
 
     def on_inline_blob(self, sender: NodeId, data: bytes) -> None:
-        self.held.hold_inline(sender, data)
+        digest = blob_digest(data)
+        self.held.hold_inline(digest, data)
+        self._job_blobs.note_inline(sender, digest)
 
     def _remember(self, message: Message, turn: Turn) -> None:
         """Keeps a brief until its assignment arrives, usually in the same envelope."""
