@@ -132,6 +132,8 @@ def test_an_outsider_gets_nothing_through_a_member_of_both_jobs() -> None:
         assert await list_readers(world, name_loan(world.nodes[0].node_id, blob_digest(LONG)), holder) == fellows
         withhold(world.nodes[1], LONG)
         await assert_refused(world, await world.submit(draft(LONG, 0, 1, 2), 1))
+        await asyncio.sleep(5)
+        assert not any(blob_digest(LONG) in blobs(world.computers[name]) for name in fellows)
         assert await world.result(job) == LONG[::-1]
         await asyncio.sleep(5)
         assert await list_readers(world, blob_digest(LONG), holder) == {"node0"}
