@@ -57,6 +57,7 @@ class Rules(NamedTuple):
     bills_crashes_by_use: bool = False
     bonds_follow_price: bool = False
     holds_deposits: bool = False
+    lends_by_owner: bool = False
 
     def allows(self, capability: str) -> bool:
         return capability.partition(":")[0] not in self.later_kinds
@@ -89,7 +90,12 @@ RULES: Mapping[int, Rules] = {
     11: _ELEVENTH,
     12: _TWELFTH,
     13: _TWELFTH._replace(
-        relays_reveals=True, trims_copies=True, bills_crashes_by_use=True, bonds_follow_price=True, holds_deposits=True
+        relays_reveals=True,
+        trims_copies=True,
+        bills_crashes_by_use=True,
+        bonds_follow_price=True,
+        holds_deposits=True,
+        lends_by_owner=True,
     ),
 }
 """Protocol 11 changes no rule of a transaction that existed before. It adds the handover of a sequencer, and native

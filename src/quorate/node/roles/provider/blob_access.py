@@ -17,6 +17,7 @@ from quorate.crypto import digests
 from quorate.errors import QuorateError
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.member.state import LeaseState
+from quorate.model.protocols import rules_among
 from quorate.model.units import Digest, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.blob_fetcher import BlobOwner
@@ -26,8 +27,6 @@ from quorate.node.roles.provider.blob_readers import add_reader, add_rows, is_re
 from quorate.node.roles.provider.lease_storage import LEASE
 from quorate.node.rows import unpack
 
-LOAN_NAMES_PROTOCOL = 13
-"""Under an earlier protocol, a fellow member may be of a release that knows a blob only by its digest."""
 INLINE_MAX = 4_096
 HAS_READERS = ("blob_readers_added", b"of earlier leases")
 
@@ -107,7 +106,8 @@ class JobBlobs:
             if await node.ports.blobs.has(digest) and self.may_read(state.node, digest):
                 return True
             name = name_loan(state.node, digest)
-            name_at_fellows = name if node.members.protocol >= LOAN_NAMES_PROTOCOL else digest
+            # Before that rule, a fellow member may be of a release that knows a blob only by its digest.
+            name_at_fellows = name if rules_among([node.members.protocol]).lends_by_owner else digest
             owner = BlobOwner(state.node, name, fellows, name_at_fellows)
             if not await node.fetcher.fetch_from_owner(digest, owner, is_wanted, cap):
                 return False
