@@ -34,7 +34,12 @@ ENGINE = "pretended 1"
 FUEL_USED = 50_000
 LONG = b"long "
 """An input that begins so runs for as many seconds as the number after it says."""
-ENDINGS = {b"exit": RunStatus.NONZERO_EXIT, b"fuel": RunStatus.OUT_OF_FUEL, b"trap": RunStatus.UNREACHABLE}
+ENDINGS = {
+    b"exit": RunStatus.NONZERO_EXIT,
+    b"fuel": RunStatus.OUT_OF_FUEL,
+    b"trap": RunStatus.UNREACHABLE,
+    b"crash": RunStatus.DIVISION_BY_ZERO,
+}
 
 
 def ending(given: bytes) -> RunStatus:

@@ -25,6 +25,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.enclave.tsm import TsmReader
 from quorate.errors import PolicyRefused
 from quorate.execute.engine import Engine
+from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
@@ -88,6 +89,10 @@ class Cast:
     roles: Mapping[str, Callable[[Node], Role]] = field(default_factory=dict)
     offers: Callable[[int, Offer], Offer] = lambda number, offer: offer
     """Changes what the provider of each number offers."""
+    genesis: Callable[[Genesis], Genesis] = lambda genesis: genesis
+    """Changes the genesis."""
+    guests: Callable[[Town, str, Random], Guests] | None = None
+    """Makes the engine of each provider from its name, in place of the one that belongs to its kind."""
     members: Mapping[str, int] = field(default_factory=dict)
     requesters: Mapping[str, int] = field(default_factory=dict)
 
@@ -120,6 +125,7 @@ class Town:
         self.genesis = genesis_of(self.identities, operators, cast.draw_blocks, cast.protocol)
         self.genesis = replace(self.genesis, joining=replace(self.genesis.joining, puzzle_bits=cast.puzzle_bits))
         self.genesis = replace(self.genesis, verifier=shipped().digest if cast.proofs else None)
+        self.genesis = cast.genesis(self.genesis)
         self.provers: dict[str, WorldProver] = {}
         self.network = value_digest(self.genesis)
         # The draw does not know about places: the first providers lie, and the last nodes.
@@ -181,6 +187,8 @@ class Town:
 
     def guests(self, name: str, dice: Random) -> Guests:
         """The engine of a provider, which lies as its node does."""
+        if self.cast.guests:
+            return self.cast.guests(self, name, dice)
         lie = liars.KINDS.get(self.ways.get(name, ""), liars.Liar)
         return lie.Guests(name, self.weather, dice)
 
