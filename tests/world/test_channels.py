@@ -28,7 +28,7 @@ from quorate.market.channel import DRAW_AFTER_MS, DRAW_MICRO, ChannelState
 from quorate.market.offer_book import Listing
 from quorate.model.channel import DrawChannel, Voucher
 from quorate.model.codec import decode, encode
-from quorate.model.offer import prices_of
+from quorate.model.offer import Offer, prices_of
 from quorate.model.preemption import ReservationWish
 from quorate.model.signed_statements import Envelope
 from quorate.model.units import NodeId
@@ -104,6 +104,19 @@ def test_many_jobs_cost_two_transactions_and_their_receipts_verify() -> None:
         assert await client.channels.list() == ()
 
     play(story, providers=2)
+
+
+@pytest.mark.parametrize("dear", [0, 1])
+def test_of_two_channels_the_one_to_a_dear_provider_is_used_last(dear: int) -> None:
+    def set_prices(number: int, offer: Offer) -> Offer:
+        return msgspec.structs.replace(offer, prices=prices_of(900 if number == dear else 100, 3, 10))
+
+    async def story(world: World) -> None:
+        channels = [(await world.customers[0].channels.open(name, AMOUNT)).channel for name in ("p00", "p01")]
+        await run(world, 6)
+        assert {state.terms.channel.hex() for state in world.jobs.states.values()} == {channels[1 - dear]}
+
+    play(story, providers=4, offers=set_prices)
 
 
 def test_a_channel_pays_for_a_job_in_an_enclave() -> None:

@@ -16,9 +16,12 @@ from quorate.errors import UserError
 from quorate.execute.kinds import kind_of
 from quorate.jobs.admission import require_compatible_options
 from quorate.jobs.preemption import list_preemptible_prices
-from quorate.market.bonds import fees_micro, surety_micro
+from quorate.ledger.jury import find_jury_obstacle
+from quorate.market.bonds import BOND_PER_PAY, fees_micro, surety_micro
+from quorate.market.juries import jury_proof
 from quorate.market.matching import Match, MatchRequest, NoMatch
 from quorate.market.offer_fit import misfit
+from quorate.market.price_weights import FULL_PPM
 from quorate.market.pricing import (
     NO_METER,
     Meter,
@@ -32,10 +35,12 @@ from quorate.market.pricing import (
 )
 from quorate.model.agreement import RosterEntry
 from quorate.model.buying import ANSWER_MS, FIRM, NOW
+from quorate.model.codec import encode
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.job import JobCore
 from quorate.model.model_split import SplitTerms, split_lines
 from quorate.model.offer import Offer, Prices
+from quorate.model.protocols import rules_among
 from quorate.model.sentence_wording import SHOWN
 from quorate.model.units import NodeId
 from quorate.model.views import OfferLine, Quote, Risk, Setting, TierLine, WayLine
@@ -52,7 +57,7 @@ from quorate.receipt.trust_assumptions import (
     list_kind_caveats,
 )
 from quorate.verify import methods
-from quorate.verify.collusion_odds import panel_odds
+from quorate.verify.collusion_odds import Odds, panel_odds
 from quorate.verify.methods import method_of
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and every assigned provider can read them."
@@ -132,6 +137,7 @@ def build_quote(
         common["who_sees"] += (on_ray,)
     if terms.pays_split_vote:
         common["sentences"] += (SPLIT_IS_PAID,)
+    common["sentences"] += _describe_price_bond(asked, terms.proof)
     if session:
         odds_ppb, sentence = estimate_collusion(found.roster, terms, core.demands, colluders_per_mille)
         common["session"] = replace(session, odds_ppb=odds_ppb, sentence=sentence)
@@ -157,7 +163,7 @@ def build_quote(
         offers=tuple(
             _describe_offer(core, entry, priced(core, offers[entry.provider]), meter) for entry in found.roster.entries
         ),
-        risk=_estimate_risk(core, terms.proof, operators(found.roster), colluders_per_mille, rounds=terms.rounds),
+        risk=_estimate_risk(core, found, colluders_per_mille),
         **common,
     )
 
@@ -339,12 +345,15 @@ def _convert_to_tier(core: JobCore, tier: Tier, roster: Sequence[Offer]) -> JobC
 # ----------------------------------------------------------------------------------------------------------------------
 
 
-def _estimate_risk(core: JobCore, proof: Proof, pool: int, colluders_per_mille: int, rounds: int) -> Risk:
+def _estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk:
     """Return the odds that the job gets a wrong result, and no result, if some operators collude.
 
-    `pool` is the number of operators that could run it, and `colluders_per_mille` the colluding share in thousandths.
-    `proof` is the method of checking the result, and `rounds` the maximum number of attempts.
+    `found` has the job's terms and the operators that could run it. `colluders_per_mille` is the colluding share in
+    thousandths.
     """
+    proof = found.agreement.proof
+    rounds = found.agreement.rounds
+    pool = operators(found.roster)
     colluders = min(pool, -(-pool * colluders_per_mille // 1000))
     if core.call:
         least = method_of(proof).least
@@ -380,10 +389,12 @@ def _estimate_risk(core: JobCore, proof: Proof, pool: int, colluders_per_mille: 
             sentence=sentence,
             by_price=True,
         )
-    odds = method_of(proof).odds(pool, colluders, rounds)
+    odds = _compute_odds_at_prices(found, colluders)
+    is_lowered = any(factor < FULL_PPM for factor in found.price_factors.values())
+    prices = ", except that a price above the median lowers them" if is_lowered else ""
     sentence = (
         f"If {colluders} of the {pool} operators here collude: a wrong result is accepted in {odds.wrong_ppb} of 10^9 "
-        f"jobs, no result is reached in {odds.stall_ppb} of 10^9; weights of the draw are taken as equal."
+        f"jobs, no result is reached in {odds.stall_ppb} of 10^9; weights of the draw are taken as equal{prices}."
     )
     return Risk(
         operators=pool,
@@ -393,6 +404,31 @@ def _estimate_risk(core: JobCore, proof: Proof, pool: int, colluders_per_mille: 
         stall_ppb=odds.stall_ppb,
         sentence=sentence,
     )
+
+
+def _compute_odds_at_prices(found: Match, colluders: int) -> Odds:
+    """Return the odds of the draw in `found`, if the colluders ask at most the median price and the dearest operators
+    are honest.
+
+    An honest operator whose price halves its weight counts as half an operator. That errs on the safe side: two such
+    halves are drawn sooner than one whole, and can fill two places.
+    """
+    method = method_of(found.agreement.proof)
+    factors: dict[str, int] = {}
+    for entry in found.roster.entries:
+        factor = found.price_factors.get(entry.provider, FULL_PPM)
+        factors[entry.operator] = max(factor, factors.get(entry.operator, 0))
+    honest, part = divmod(sum(sorted(factors.values())[: len(factors) - colluders]), FULL_PPM)
+
+    def compute_odds(count: int) -> Odds:
+        pool = min(len(factors), max(method.places, count))
+        return method.odds(pool, colluders, min(found.agreement.rounds, pool // method.places))
+
+    fewer = compute_odds(colluders + honest)
+    more = compute_odds(colluders + honest + 1)
+    between = (low - (low - high) * part // FULL_PPM for low, high in zip(fewer, more, strict=True))
+    # A smaller pool has fewer rounds, in which colluders could also win.
+    return Odds(*map(max, between, compute_odds(len(factors))))
 
 
 # Words
@@ -413,6 +449,19 @@ def _describe_visibility(core: JobCore) -> tuple[str, ...]:
     # Large inputs have no digest yet when they are quoted.
     sets = describe_data_sets(core).replace(f"{'0' * 16} (", "your large files (")
     return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, wheels, sets, bidders)))
+
+
+def _describe_price_bond(asked: MatchRequest, proof: Proof) -> tuple[str, ...]:
+    """Return the sentence about the bond that follows the price, or none if no jury could take that bond."""
+    rules = rules_among([asked.protocol])
+    jury = jury_proof(asked.genesis, replicas=proof.replicas, agreed=proof.replicas)
+    if not rules.bonds_follow_price or jury is None or find_jury_obstacle(asked.job.core, encode(asked.job), rules):
+        return ()
+    return (
+        f"If you dispute the result and a jury refutes it, the bond of each provider rises to {BOND_PER_PAY} times its "
+        "pay, as far as it has free stake of its own. That costs no fee. A jury needs "
+        f"{jury.replicas} operators that had no part in the job, and judges no job that a channel has paid.",
+    )
 
 
 def _list_caveats(core: JobCore) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ everywhere (docs/adr/market.md).
 A draw alone would give a slow machine too many jobs of a batch by chance. So while other jobs of this node are under
 way, each such job gets a favourite with the highest weight that a roster allows. While slots are free, the favourite
 is chosen among their providers by the usual weights. After that it is the provider that would finish the job first.
+A dear provider is idle on purpose, so it is the favourite at most as often as the draw would choose it.
 A job alone, and any job whose members check each other, is left to the draw.
 """
 
@@ -40,7 +41,7 @@ def spread(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], O
     entries = found.roster.entries
     is_open = len(entries) > 1 and all(entry.weight <= SCORE_MAX for entry in entries)
     if is_open and any(places[entry.provider] for entry in entries):
-        favourite = _favourite(entries, places, offer_of, seed)
+        favourite = _favourite(found, places, offer_of, seed)
         total = sum(entry.weight for entry in entries)
         weighed = tuple(
             msgspec.structs.replace(
@@ -55,9 +56,9 @@ def spread(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], O
     return found
 
 
-def _favourite(
-    entries: Sequence[RosterEntry], places: Counter[NodeId], offer_of: Callable[[NodeId], Offer], seed: bytes
-) -> RosterEntry:
+def _favourite(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], Offer], seed: bytes) -> RosterEntry:
+    drawn = _pick_by_weight(found.roster.entries, digest("favourite at any price", seed))
+    entries = [entry for entry in found.roster.entries if entry is drawn or not found.is_dear(entry.provider)]
     offers = [offer_of(entry.provider) for entry in entries]
     slots = _believed([offer.slots for offer in offers], SLOTS_BELIEVED)
     # How many times its slots must empty before the job can start.
@@ -68,11 +69,17 @@ def _favourite(
         soonest = min(ends)
         waves = [end - soonest for end in ends]
     first = [entry for entry, wave in zip(entries, waves, strict=True) if not wave]
-    number = int.from_bytes(digest("favourite", seed), "big") % sum(entry.weight for entry in first)
-    for entry in first[:-1]:
+    if found.is_dear(drawn.provider) and drawn in first:
+        return drawn
+    return _pick_by_weight(first, digest("favourite", seed))
+
+
+def _pick_by_weight(entries: Sequence[RosterEntry], lot: bytes) -> RosterEntry:
+    number = int.from_bytes(lot, "big") % sum(entry.weight for entry in entries)
+    for entry in entries[:-1]:
         if (number := number - entry.weight) < 0:
             return entry
-    return first[-1]
+    return entries[-1]
 
 
 def _believed(figures: list[int], factor: int) -> list[int]:

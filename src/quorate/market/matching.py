@@ -4,6 +4,7 @@ Each offer must pass the rules here and in `market.offer_fit`. The first rule th
 `explain` prints this rule. Then the remaining offers are reduced together: to those that are not much more expensive
 than most (`market.majority`), to one engine, to the nearest ones (`market.discovery`), and to the budget, by
 removing the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw.
+A price above the median lowers that weight (`market.price_weights`).
 Roster and budget decide how many rounds and reserves there are (R7).
 
 For a contract call, the ledger chooses the members. The terms cover the prices that the ledger reports for the
@@ -32,6 +33,7 @@ from quorate.market.offer_book import Listing
 from quorate.market.offer_fit import misfit, unwanted
 from quorate.market.offer_search import Seats, distance
 from quorate.market.outlier_filter import TOO_DEAR, common_engine, dear_above, no_common_engine
+from quorate.market.price_weights import DEAR_BELOW_PPM, FULL_PPM, compute_price_factors
 from quorate.market.pricing import job_price_at_most, meter_of, pays_split_vote, price_at_most, priced, term_ms_least
 from quorate.market.shortage_report import absent_operator, too_few
 from quorate.model.agreement import Agreement, Roster, RosterEntry
@@ -101,9 +103,17 @@ class Removal(NamedTuple):
 
 
 class Match(NamedTuple):
+    """The terms of a job. `price_factors` has the factors by which prices have lowered the weights of the roster, in
+    parts per million. It is empty for a job whose draw does not weigh prices."""
+
     agreement: Agreement
     roster: Roster
     removed: tuple[Removal, ...]
+    price_factors: Mapping[NodeId, int] = MappingProxyType({})
+
+    def is_dear(self, provider: NodeId) -> bool:
+        """Return whether the provider asks so much that it gets no more than its share of the draw."""
+        return self.price_factors.get(provider, FULL_PPM) < DEAR_BELOW_PPM
 
 
 class NoMatch(NamedTuple):
@@ -145,8 +155,37 @@ def terms_among(request: MatchRequest, fit: list[Listing], standing: Scores, gon
     removed = gone + found.removed
     if found.terms is None:
         return NoMatch("UnaffordableJob", found.detail, tuple(removed), found.needed_micro)
-    roster = Roster(network=request.network, entries=tuple(_entry(item, standing) for item in found.roster))
-    return Match(_agreement(request, found.roster, roster, found.terms), roster, tuple(removed))
+    factors = compute_price_factors(request.job, fit) if _weighs_prices(request.job.core) else {}
+    roster = Roster(network=request.network, entries=_weigh_roster(found.roster, standing, factors))
+    return Match(_agreement(request, found.roster, roster, found.terms), roster, tuple(removed), factors)
+
+
+def _weighs_prices(core: JobCore) -> bool:
+    """Return whether prices lower the weights in the draw of this job.
+
+    An auction chooses by its bids. The receipt of a job on shares states odds of collusion that know nothing of prices.
+    """
+    return not (core.buy and core.buy.is_auction) and not tier_of(core).is_joint
+
+
+def _weigh_roster(
+    listings: Sequence[Listing], standing: Scores, factors: Mapping[NodeId, int]
+) -> tuple[RosterEntry, ...]:
+    """Return the entries of a roster, with weights that follow score, load and the `factors` of the prices."""
+    loads = {_provider(item): standing.load_per_mille.get(_provider(item), 0) for item in listings}
+    usual_loads = [load for provider, load in loads.items() if factors.get(provider, FULL_PPM) >= DEAR_BELOW_PPM]
+    usual_load = sum(usual_loads) // max(1, len(usual_loads))
+    entries = []
+    for listing in listings:
+        provider = _provider(listing)
+        factor = factors.get(provider, FULL_PPM)
+        load = loads[provider]
+        if factor < DEAR_BELOW_PPM:
+            # Its weight would otherwise grow tenfold against those of the others while they work through a batch.
+            load = max(load, usual_load)
+        lowered = weight(standing.reputation.get(provider, 0), load) * factor // FULL_PPM
+        entries.append(_entry(listing, max(1, lowered)))
+    return tuple(entries)
 
 
 def seats_free(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> int:
@@ -202,13 +241,13 @@ def _match_call(
     if terms.total_micro > core.budget_micro:
         detail = above_budget("call", terms.total_micro, core.budget_micro)
         return NoMatch("UnaffordableJob", detail, gone, MicroCredits(terms.total_micro))
-    roster = Roster(network=request.network, entries=tuple(_entry(item, standing) for item in pool))
+    roster = Roster(network=request.network, entries=_weigh_roster(pool, standing, {}))
     drawn = _agreement(request, pool, roster, terms)
     return Match(msgspec.structs.replace(drawn, roster=core.call.contract, reserves=0), roster, gone)
 
 
 def weight(reputation: int, load_per_mille: int) -> int:
-    """The weight of a provider in the draw: its reputation (0 to 10,000) times its free capacity, at least 1."""
+    """The weight of a provider at the median price: its reputation (0 to 10,000) times its free share, at least 1."""
     free = 1000 - min(max(load_per_mille, 0), 1000)
     return max(1, min(reputation, SCORE_MAX) * free // 1000)
 
@@ -482,14 +521,14 @@ def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Afford
     return _Affordable(roster, terms, gone)
 
 
-def _entry(listing: Listing, standing: Scores) -> RosterEntry:
+def _entry(listing: Listing, draw_weight: int) -> RosterEntry:
     offer = listing.offer
     return RosterEntry(
         offer=listing.digest,
         provider=offer.provider,
         operator=listing.operator,
         neighbourhood=listing.neighbourhood,
-        weight=_weight(listing, standing),
+        weight=draw_weight,
     )
 
 

@@ -16,12 +16,14 @@ from quorate.market.channel_dues import needs_proven_operator
 from quorate.market.local_reputation import GATE
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.market.offer_book import Listing
-from quorate.market.pricing import spend_at_most
+from quorate.market.offer_fit import misfit
+from quorate.market.price_weights import DEAR_BELOW_PPM, FULL_PPM, compute_price_factors
+from quorate.market.pricing import priced, spend_at_most
 from quorate.messaging.envelopes import Message
 from quorate.model.channel import AskVoucher
 from quorate.model.codec import decode
 from quorate.model.effects import Bill, Cover, Effect
-from quorate.model.job import JobCore
+from quorate.model.job import Job, JobCore
 from quorate.model.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
@@ -135,18 +137,27 @@ class PayerChannels(ChannelSide):
         return None
 
     def _ranked(self, state: JobState, usable: Iterable[ChannelState]) -> list[tuple[ChannelState, Listing]]:
-        """The best experience first, and then the fewest jobs for each slot."""
+        """Payees that are not dear come first. Then the best experience counts, and the fewest jobs for each slot."""
         experience = self._market.experience(state.value.core)
         now = self.node.now()
 
-        def rank(pair: tuple[ChannelState, Listing]) -> tuple[int, float, bytes]:
+        def rank(pair: tuple[ChannelState, Listing]) -> tuple[int, int, float, bytes]:
             key, listing = pair[0].opened.channel, pair[1]
             score = (experience(listing.operator) + EXPERIENCE_STEP // 2) // EXPERIENCE_STEP
-            return -score, len(self.jobs.get(key, ())) / max(1, listing.offer.slots), key
+            factor = min(factors.get(listing.offer.provider, FULL_PPM), DEAR_BELOW_PPM)
+            return -factor, -score, len(self.jobs.get(key, ())) / max(1, listing.offer.slots), key
 
         rested = (one for one in usable if now >= self._resting.get(one.opened.channel, 0) or self.halt())
         listed = ((one, listing) for one in rested if (listing := self._listing(one.opened.payee)))
-        return sorted((pair for pair in listed if experience(pair[1].operator) >= GATE), key=rank)
+        pairs = [pair for pair in listed if experience(pair[1].operator) >= GATE]
+        factors = self._compare_prices(state.value, [listing for _, listing in pairs]) if len(pairs) > 1 else {}
+        return sorted(pairs, key=rank)
+
+    def _compare_prices(self, job: Job, payees: list[Listing]) -> dict[NodeId, int]:
+        """Return the price factors of the payees in the whole market, because two payees have no useful median."""
+        known = (*self._market.reachable(self.node.ports.clock.now_ms()), *payees)
+        fitting = [one._replace(offer=priced(job.core, one.offer)) for one in known if not misfit(job.core, one.offer)]
+        return compute_price_factors(job, fitting)
 
     def _listing(self, payee: NodeId) -> Listing | None:
         """The payee's newest offer. While the ledger is away, nobody can say that it was withdrawn."""
