@@ -4,6 +4,8 @@ The members that had agreed on the first result lose their bonds, and their oper
 for a job. The same result changes nothing, and neither does a jury without a quorum. If the first job was itself a
 jury, those whom it had refuted are cleared, but only if their result is the one that the appeal has found.
 
+If the accuser is the requester of the job, the bond follows what the job has paid (`sureties.burn_price_bond`).
+
 A contract keeps its state. Money may have left it, and later calls have built on it, so nothing could be taken back
 without harming others. Its panel is drawn anew.
 """
@@ -19,7 +21,7 @@ from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.contract_panels import mark_panel_divided
 from quorate.ledger.reputation import apply_refutation, get_score, undo_refutation, withdraw_unbacked_offers
 from quorate.ledger.stakes import confiscate_stake
-from quorate.ledger.state import Escrow, KeptEvent, State, credit_account, replace, with_escrow
+from quorate.ledger.state import CaseRecord, Escrow, KeptEvent, State, credit_account, replace, with_escrow
 from quorate.market.juries import repayments, with_first_requester_harmed
 from quorate.model.claim import Vote
 from quorate.model.codec import encode
@@ -52,12 +54,10 @@ def enforce_jury_verdict(state: State, escrow: Escrow, vote: Vote | None, settle
     lost: dict[NodeId, int] = {}
     burnt: dict[NodeId, int] = {}
     for member in dispute.members:
-        # A member loses one bond for one agreement, also if it has contradicted itself there.
-        bond_micro = 0 if disputed and member in disputed.slashed else escrow.agreement.bond_micro
-        state, lost[member] = confiscate_stake(state, member, most_micro=bond_micro)
-        if record.surety is not msgspec.UNSET:
-            state, burnt[member] = sureties.burn_surety(state, member, record.surety)
-        amount = lost[member] + burnt.get(member, 0)
+        state, lost[member], burnt_micro = _take_bonds(state, member, escrow, disputed, record)
+        if burnt_micro or record.surety is not msgspec.UNSET:
+            burnt[member] = burnt_micro
+        amount = lost[member] + burnt_micro
         moved = msgspec.structs.replace(build_movement(state, -amount, "refuted", job=dispute.job), count=jurors)
         state = withdraw_unbacked_offers(
             apply_refutation(record_movement(state, member, moved), member, dispute.job), member
@@ -106,3 +106,26 @@ def enforce_jury_verdict(state: State, escrow: Escrow, vote: Vote | None, settle
         settlement, payments=(*settlement.payments, *payments), reputation=(*settlement.reputation, *scores)
     )
     return Ruled(replace(state, cases=state.cases.put(dispute.job, record)), settlement, (event,))
+
+
+def _take_bonds(
+    state: State, member: NodeId, jury: Escrow, disputed: Escrow | None, record: CaseRecord
+) -> tuple[State, int, int]:
+    """Take the bonds of a refuted member. Return the new state, the micro-credits to pay out, and those that are burnt.
+
+    `jury` is the escrow of the jury, and `disputed` that of the refuted job, if the ledger still has it.
+    """
+    # A member loses one bond for one agreement, also if it has contradicted itself there.
+    bond_micro = 0 if disputed and member in disputed.slashed else jury.agreement.bond_micro
+    state, lost = confiscate_stake(state, member, most_micro=bond_micro)
+    burnt = 0
+    if record.surety is not msgspec.UNSET:
+        state, burnt = sureties.burn_surety(state, member, record.surety)
+    if not state.rules.bonds_follow_price or disputed is None or disputed.settlement is None:
+        return state, lost, burnt
+    # Anybody can dispute a public job for a small pledge, and try job after job until its accomplices are the jury.
+    # Only the requester has paid the member the price for each such try, so only its dispute burns more.
+    if disputed.agreement.requester not in (record.accuser, jury.agreement.requester):
+        return state, lost, burnt
+    state, more = sureties.burn_price_bond(state, member, disputed.settlement, jury.agreement.bond_micro + burnt)
+    return state, lost, burnt + more

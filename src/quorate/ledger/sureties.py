@@ -5,6 +5,9 @@
 
 Nobody gets a lost surety. So a false accusation wins nothing, and a liar cannot pass it to a friend. Only a jury takes
 it: a requester that keeps a member from answering wins the bond of the network at most.
+
+The bond that follows a job's price is burnt and restored in the same way, but nothing is bound for it in advance. So it
+costs no fee, and excludes no provider.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ import msgspec
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import Escrow, State, Surety, Undrawn, credit_account, replace, with_account
+from quorate.market.bonds import BOND_PER_PAY
 from quorate.model.settlement import Settlement
 from quorate.model.units import JobId, NodeId
 
@@ -86,6 +90,21 @@ def burn_surety(state: State, member: NodeId, surety: Surety) -> tuple[State, in
     state, lost = confiscate_stake(
         _adjust_sureties(state, member, surety, sign=-1), member, most_micro=surety.amount_micro
     )
+    return _add_burnt(state, lost), lost
+
+
+def burn_price_bond(state: State, member: NodeId, settlement: Settlement, lost_micro: int) -> tuple[State, int]:
+    """Destroy stake of a refuted provider, until it has lost `BOND_PER_PAY` times its pay in the `settlement` of the
+    refuted job. It has already lost `lost_micro` for that job. Return the new state and the micro-credits destroyed.
+
+    Stake that is being withdrawn counts, or a liar would withdraw at once. Stake that the treasury has lent stays, and
+    so does what backs other jobs: their sureties, and one bond of the network.
+    """
+    pay = sum(paid.amount_micro for paid in settlement.payments if paid.account == member and paid.reason == "price")
+    account = state.accounts[member]
+    kept = max(account.lent_micro, state.genesis.bond_micro) + account.bound_micro(state.time_ms)
+    owed = min(BOND_PER_PAY * pay - lost_micro, account.stake_micro + account.leaving_micro - kept)
+    state, lost = confiscate_stake(state, member, most_micro=max(0, owed))
     return _add_burnt(state, lost), lost
 
 

@@ -1,4 +1,5 @@
-"""What a named bond costs. Its part above the bond of the network is the *surety* (docs/adr/evidence.md)."""
+"""The bond of a job, and what a named one costs. The part above the bond of the network is the *surety*
+(docs/adr/evidence.md)."""
 
 from __future__ import annotations
 
@@ -9,6 +10,9 @@ from quorate.model.units import DAY_MS, ROUNDS_MAX
 from quorate.verify.methods import method_of
 
 DAILY_FEE_SHARE = 1_000
+BOND_PER_PAY = 40
+"""A member that its requester has refuted loses so many times its pay. A lie gains at most the pay, and a spot check
+finds one in 20. So lying loses money even if only every second lie that is found leads to a refutation."""
 
 
 def surety_micro(core: JobCore, genesis: Genesis) -> int:
