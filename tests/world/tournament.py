@@ -1,8 +1,8 @@
 """A tournament of strategies on production nodes: who earns the most, and who gets work done for the least.
 
 Every job is the same work, and all providers but the overchargers ask the default prices. A provider's *earnings* are
-the change of its balance and stake on the ledger. Its *profit* is that minus the cost of the fuel that its guests really
-used, at half of the median price of fuel. Idling, bandwidth and transactions cost it nothing, which favours the cheats.
+the change of its balance and stake on the ledger. Its *profit* is that minus the cost of the fuel that it really used,
+at half of the median price of fuel. Idling and bandwidth cost it nothing, which favours the cheats.
 
 The engine is pretended. It bills a crash as the protocol says that the real one must, and estimates the fuel of an
 unfinished run exactly. So the tournament shows what follows from these two, and does not test them.
@@ -56,8 +56,8 @@ PRICE_FACTORS = {TWICE: 2, NINE_TIMES: 9}
 CRASHER = "crashes at the end"
 CANCELLER = "cancels just before the end"
 REQUESTERS = (HONEST, CRASHER, CANCELLER)
-TURNS = (HONEST,) * 4 + (CRASHER,) + (HONEST,) * 4 + (CANCELLER,)
-"""Whose job comes next."""
+TURNS = (HONEST,) * 4 + (CRASHER,) + (HONEST,) * 5 + (CANCELLER,)
+"""Whose job comes next. With ten turns, a liar that runs every job would always lie to the same requester."""
 
 PRICES = prices_of(base=BASE_MICRO, mega_fuel=MEGA_FUEL_MICRO, attempt=20)
 COST_PER_MEGA_FUEL_MICRO = MEGA_FUEL_MICRO // 2
@@ -90,7 +90,7 @@ KINDS = dict.fromkeys(STRATEGIES, liars.Liar) | {FLOODER: Flooder}
 
 @dataclass
 class Work:
-    """The fuel that guests have really used: that of each provider, and the most that any member used for each job."""
+    """The fuel that guests have really used: that of each provider, and that of all members of each job."""
 
     by_provider: Counter[str] = field(default_factory=Counter)
     by_job: Counter[int] = field(default_factory=Counter)
@@ -129,7 +129,7 @@ class WorkingGuests(Guests):
             return replace(ended, output=self.name.encode(), fuel_used=fuel)
         number = int(task.stdin.split()[1])
         self._work.by_provider[self.name] += fuel
-        self._work.by_job[number] = max(fuel, self._work.by_job[number])
+        self._work.by_job[number] += fuel
         if ended.status == RunStatus.DIVISION_BY_ZERO and not self._bills_crashes_by_use:
             fuel = task.limits.fuel
         return replace(ended, fuel_used=fuel)
@@ -138,7 +138,7 @@ class WorkingGuests(Guests):
 @dataclass(frozen=True)
 class Standings:
     """The outcome, in micro-credits. `earnings` and `profits` have an amount for each operator of each strategy.
-    `unit_prices` has what each kind of requester paid for 10^6 of fuel that it got done."""
+    `unit_prices` has what each kind of requester paid for 10^6 of fuel that members really used for its jobs."""
 
     earnings: Mapping[str, list[int]]
     profits: Mapping[str, list[int]]
@@ -190,10 +190,12 @@ def play_refuted_lie(*, seed: int = 1, protocol: int = NEWEST) -> tuple[int, int
     return amounts[0], amounts[1]
 
 
-def _play_jobs(members: Mapping[str, int], operators: int, jobs: int, proof: Proof, seed: int, protocol: int) -> Standings:
+def _play_jobs(
+    members: Mapping[str, int], operators: int, jobs: int, proof: Proof, seed: int, protocol: int
+) -> Standings:
     work = Work()
     before: dict[str, int] = {}
-    # Honest providers are busy for about half of their time.
+    # The jobs fill half of all slots.
     pause_s = proof.replicas * WORK_MS / 1000 / (2 * operators)
 
     async def story(world: World) -> None:
@@ -220,7 +222,9 @@ def _play_jobs(members: Mapping[str, int], operators: int, jobs: int, proof: Pro
     return Standings(earnings, profits, unit_prices, forced_jobs)
 
 
-def _play_world(story: Story, members: Mapping[str, int], operators: int, work: Work, seed: int, protocol: int) -> World:
+def _play_world(
+    story: Story, members: Mapping[str, int], operators: int, work: Work, seed: int, protocol: int
+) -> World:
     strategies = [strategy for strategy, count in members.items() for _ in range(count)]
     factors = {number: PRICE_FACTORS.get(strategy, 1) for number, strategy in enumerate(strategies)}
 
