@@ -67,7 +67,8 @@ def test_a_dear_provider_gains_no_weight_from_the_load_of_the_others() -> None:
 
 
 def test_standing_prices_do_not_weigh_the_bidders_of_an_auction() -> None:
-    assert weigh(asking(1, 1, 1, 9), buy=made(Buy, way="auction", price_micro=0, answer_ms=1_000, jobs=1)) == [SCORE] * 4
+    auction = made(Buy, way="auction", price_micro=0, answer_ms=1_000, jobs=1)
+    assert weigh(asking(1, 1, 1, 9), buy=auction) == [SCORE] * 4
 
 
 @pytest.mark.parametrize("factor", [2, 9])
