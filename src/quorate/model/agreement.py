@@ -28,7 +28,7 @@ from quorate.model.units import (
 
 class RosterEntry(Part, frozen=True):
     """One valid offer, operator and neighbourhood of its provider according to the ledger, and its weight in the
-    draw, which follows from load and reputation (`market.matching.weight`)."""
+    draw, which follows from load, reputation and price (`market.matching`)."""
 
     offer: Hash
     provider: Node

@@ -265,7 +265,7 @@ def _proving_rows(found: Quote) -> list[tuple[str, str]]:
 def _bond(found: Quote) -> str:
     lost = f"{in_credits(found.bond_micro + found.surety_micro)} that each provider loses"
     if not found.surety_micro:
-        return f"{lost} if it is caught cheating"
+        return f"at least {lost} if it is caught cheating"
     return (
         f"{lost} if a jury refutes its result; you pay {in_credits(found.bond_fees_micro)} for that, on top of the "
         "price"
@@ -291,7 +291,9 @@ def _outcomes(risk: Risk, is_proved: bool) -> list[tuple[str, str]]:
 def _print_risk(risk: Risk, is_proved: bool) -> None:
     render.title(f"If {_colluding(risk)}")
     render.say_table(("outcome", "odds"), _outcomes(risk, is_proved))
-    chance = "colluders win the auction" if risk.by_price else "every operator is equally likely to be drawn"
+    chance = "only a price above the median makes an operator less likely to be drawn"
+    if risk.by_price:
+        chance = "colluders win the auction"
     render.say(f"These odds assume that {chance}, and that colluders vote together.")
 
 

@@ -71,7 +71,7 @@ def dispute(
         back = "; the bonds pay it back" if view.refuted else ""
         render.say_field("paid", f"{render.money(view.paid_micro)} to the jury{back}")
         if not view.refuted:
-            render.say_field("pledge", "the bond of the job for each accused member, once a job")
+            render.say_field("pledge", "the network's bond, or the job's own, for each accused member")
         render.say_field("result", f"quorate result {render.short(jury)}")
         render.say_field("receipt", f"quorate receipt {render.short(jury)}")
         if view.refuted and view.is_call:
