@@ -135,6 +135,12 @@ def ended_with(error: QuorateError, given: list[str]) -> int:
         _name_options(error)
     problem = problem_of(error)
     more = {"field": problem.field, "limit": problem.limit, "fix": problem.fix, "detail": problem.detail}
+    if error.failed_job:
+        from quorate.cli.jobs.error_sentences import note_price
+
+        choices |= {"job": error.failed_job, "paid_micro": error.paid_micro}
+        if "--json" not in _own(given):
+            note_price(error)
     return _end(exit_code(error), problem.title, f"error: {for_people(error, given)}", given, **more, **choices)
 
 

@@ -77,6 +77,7 @@ class Inside:
         opened = tier.member.open(job, place, order.wrap, order.sealed)
         modules = open_modules(job, opened.secret, order.modules)
         guest = guest_of(core, opened.plaintext, modules, dict(zip(kind.blobs(core), order.further, strict=True)))
+        guest = guest._replace(bills_crashes_by_use=order.bills_crashes_by_use)
         if guest.workspace.data:
             raise QuorateError("the input has data sets, which an enclave cannot read")
         execution = await self._arrays.run(kind.task(order.agreement, core, guest), core.run_ms_most)

@@ -50,6 +50,7 @@ class RunSealed(Frame, frozen=True):
     sealed: bytes
     modules: tuple[bytes, ...]
     further: tuple[bytes, ...]
+    bills_crashes_by_use: bool = False
 
 
 class SealedRun(Frame, frozen=True):

@@ -14,7 +14,7 @@ from collections import deque
 import msgspec
 
 from quorate.errors import InvalidField, QuorateError
-from quorate.execute.engine import Batch, Engine, Execution, Glimpse, RunEnd, Saves, Task
+from quorate.execute.engine import REPEAT_TIME_FACTOR, Batch, Engine, Execution, Glimpse, RunEnd, Saves, Task
 from quorate.model.job import ELEMENT_FUEL_MIN
 from quorate.model.live_log import PROGRESS_MAX
 from quorate.model.trap import RunStatus
@@ -193,13 +193,15 @@ class _Array:
             memory_peak_bytes=max(so_far.memory_peak_bytes, batch.memory_peak_bytes),
             guest_memory_bytes=max(so_far.guest_memory_bytes, batch.guest_memory_bytes),
             cpu_ms=so_far.cpu_ms + batch.cpu_ms,
+            has_repeats=so_far.has_repeats or batch.has_repeats,
             wall_ms=int(1000 * (now - self._began_s)),
         )
 
     def _left_ms(self) -> int:
         if self._began_s is None:
             return self._clock_ms
-        return self._clock_ms - int(1000 * (asyncio.get_running_loop().time() - self._began_s))
+        repeat_ms = REPEAT_TIME_FACTOR * self._clock_ms if self._total.has_repeats else 0
+        return self._clock_ms + repeat_ms - int(1000 * (asyncio.get_running_loop().time() - self._began_s))
 
     def _summary(self) -> Execution:
         verdict, elements = self._verdict, len(self._task.inputs)

@@ -33,6 +33,9 @@ TURN_MS = 50
 """How long a worker runs elements of a batch before it sends the results that it has."""
 TURN_BYTES = MIB
 """How many bytes of output and log it collects before it sends them."""
+REPEAT_TIME_FACTOR = 4
+"""A run that has crashed gets so many times its time limit on top, for the repeats that find its bill. Together they
+use at most three times the fuel of the run."""
 RELEASED_ENGINE = "wasmtime-50.0.1+c5d5de38c2ca6064"
 """The name of the behaviour that `wasm/behaviour.json` pins. It only looks like a version: other builds have it too."""
 UNRELEASED = "unreleased-"
@@ -59,6 +62,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     cpu_cores: int = 1
     allows_large: bool = False
     """Whether the run may have large files and more than 4 GiB of memory. Standard output keeps OUTPUT_BYTES_MAX."""
+    bills_crashes_by_use: bool = False
+    """Whether WebAssembly that traps reports the fuel that it used, and not all of `fuel`. Nothing else of the outcome
+    depends on it. All members of a vote must have the same value."""
 
     def __post_init__(self) -> None:
         bounds = {
@@ -254,6 +260,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     disk_peak_bytes: int = 0
     """The most that the files in a jail have taken, measured here."""
     observation: Observation | None = None
+    has_repeats: bool = False
+    """Whether a crashed run was repeated to find its bill. The times include the repeats."""
 
 
 class Tail(NamedTuple):

@@ -124,6 +124,12 @@ class Saved(Frame, frozen=True):
     end: RunEnd
 
 
+class Repeating(Frame, frozen=True):
+    """A guest has crashed, and the worker needs more time to find its bill. It says so once for each step."""
+
+    number: int
+
+
 class WorkerReady(Frame, frozen=True):
     """The first message from a worker: it is in its jail, and these layers are active."""
 
@@ -185,7 +191,9 @@ class DoneBatch(Frame, frozen=True):
 
 
 ToWorker = Setup | LoadModule | RunTask | RunBatch | Withdraw | Forget | DataBlock
-FromWorker = WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | AskBlock | Saved
+FromWorker = (
+    WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | AskBlock | Saved | Repeating
+)
 
 _encoder = msgspec.msgpack.Encoder()
 

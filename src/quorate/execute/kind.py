@@ -53,6 +53,7 @@ class Guest(NamedTuple):
     trio: Trio | None = None
     engine: str = ""
     """What the agreement names, if all members must have the same."""
+    bills_crashes_by_use: bool = False
 
 
 def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:
@@ -91,6 +92,8 @@ class ProgramKind:
     is_judged = False
     """Whether a jury may judge it. The engine itself must make each run exact. A promise of the program's author is not
     enough: it could be made to take the bond of an honest member."""
+    repeats_crashes = False
+    """Whether its engine can repeat a crashed run, to find the fuel that it used."""
     any_engine = False
     """Whether result and fuel are the same on every engine."""
     other_engines = (
@@ -211,6 +214,7 @@ class ProgramKind:
                 disk_bytes=core.resources.storage_bytes,
                 cpu_cores=core.resources.cpu_cores,
                 allows_large=self.allows_large(core.program),
+                bills_crashes_by_use=guest.bills_crashes_by_use,
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

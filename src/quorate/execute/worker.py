@@ -31,7 +31,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, worker_jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
-from quorate.execute.engine import CONTRACT, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
+from quorate.execute.engine import CONTRACT, REPEAT_TIME_FACTOR, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
 from quorate.execute.shared_memory_buffer import SharedBuffer
 from quorate.execute.wasm.link_check import import_name
 from quorate.execute.wasm.machine_code import CODE
@@ -134,6 +134,7 @@ class Worker:
         self._waiting: deque[frames.Frame] = deque()
         self._blocks: list[bytes] = []
         self._recent = RecentBlocks()
+        self._repeating_number = frames.UNANSWERED
         self._poll = select.poll()
         self._poll.register(CHANNEL, select.POLLIN)
 
@@ -277,10 +278,21 @@ class Worker:
             if isinstance(order, frames.RunBatch):
                 return send(self._turn(order, linked, task))
             taker = SaveSender(order.number, self.shared_buffer, send, time.monotonic) if order.is_stoppable else None
-            run, world = self._runner(task).run, GuestWorld(self._data(order), self.shared_buffer, taker=taker)
+            run = self._runner(task).run
+            on_repeat = partial(self._announce_repeat, order)
+            world = GuestWorld(self._data(order), self.shared_buffer, taker=taker, on_repeat=on_repeat)
             return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
         except UserError as fault:
             return send(frames.refusal_of(order.number, fault, fault.field))
+
+    def _announce_repeat(self, order: frames.RunTask) -> None:
+        """Extends the alarm, and asks the pool to extend its own clock."""
+        if self._repeating_number == order.number:
+            return
+        self._repeating_number = order.number
+        left_s, _ = signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.setitimer(signal.ITIMER_REAL, left_s + REPEAT_TIME_FACTOR * order.limits.run_ms / 1000)
+        send(frames.Repeating(order.number))
 
     def _data(self, order: frames.RunTask) -> tuple[Mount, ...]:
         return (partial(self._recent.mount, order.workspace.data, partial(self._block, order.number)),)
@@ -348,7 +360,7 @@ class Worker:
         ends = []
         kept = 0
         until = wall + TURN_MS * 1_000_000
-        world = GuestWorld(mounts=self._data(order))
+        world = GuestWorld(mounts=self._data(order), on_repeat=partial(self._announce_repeat, order))
         for ended in self._runner(task).run_each(program, task, order.inputs, dependencies, world):
             ends.append(ended)
             kept += len(ended.output) + files_bytes(ended.files) + len(ended.log)

@@ -9,7 +9,10 @@ from functools import lru_cache, partial
 from quorate.model.agreement import Agreement
 from quorate.model.codec import V, decode
 from quorate.model.job import Job
+from quorate.model.network import Checkpoint
+from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
+from quorate.model.signed_statements import Proven
 from quorate.model.units import KIB
 
 SMALL_BYTES_MAX = 32 * KIB
@@ -50,3 +53,12 @@ def create_cached_decoder(kind: type[V]) -> Callable[[bytes], V]:
 job_of = create_cached_decoder(Job)
 agreement_of = create_cached_decoder(Agreement)
 settlement_of = create_cached_decoder(Settlement)
+_checkpoint_of = create_cached_decoder(Checkpoint)
+
+
+def find_funding_protocol(escrow: Proven, channel_offer: Offer | None) -> int:
+    """Return the protocol of the block that opened a job's escrow, or that of the offer which its channel pays.
+
+    It is the same for every member of the job, also if the network is upgraded while the job runs.
+    """
+    return (channel_offer or _checkpoint_of(escrow.checkpoints[0].body)).protocol

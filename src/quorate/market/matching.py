@@ -28,6 +28,7 @@ from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.kinds import agreed_engine
 from quorate.market.amount_formatting import above_budget, in_credits
 from quorate.market.bonds import fee_micro, surety_micro
+from quorate.market.crash_bills import extend_term_ms
 from quorate.market.local_reputation import GATE, STRANGER, left_out
 from quorate.market.offer_book import Listing
 from quorate.market.offer_fit import misfit, unwanted
@@ -537,7 +538,7 @@ def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roste
     genesis = request.genesis
     tier = tier_of(request.job.core)
     width, runs = method_of(core.proof).places, method_of(core.proof).runs_in_a_row(terms.rounds)
-    term = term_ms(core.timeouts, runs, genesis.windows)
+    term = extend_term_ms(term_ms(core.timeouts, runs, genesis.windows), core, request.protocol, runs, genesis)
     return Agreement(
         network=request.network,
         job=request.job_id,

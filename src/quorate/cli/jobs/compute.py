@@ -5,6 +5,7 @@ Each command calls the client and prints its answer.
 
 from __future__ import annotations
 
+import contextlib
 import sys
 import time
 from dataclasses import dataclass
@@ -95,7 +96,7 @@ def status(
             shown = progress_display(sys.stdout, json=output.json)
             showing = follow(client, view.job, shown, log=LiveLog((), shown.note) if sys.stdout.isatty() else None)
             view = await (showing if view.ended else broken_pipe.while_read(showing))
-            error = ending(view) or failed(view, client.genesis.caps.limits)
+            error = await _find_error(client, view)
             if error is not None and not output.json:
                 raise error
             return 0 if error is None else exit_code(error)
@@ -104,11 +105,20 @@ def status(
             work = {"progress": seen.progress, "members": [one._asdict() for one in seen.members]} if seen else {}
             render.say_json(msgspec.to_builtins(view) | work)
         else:
-            _print_view(view, client, seen, await member_names(client, view.refuted))
+            _print_view(view, client, seen, await member_names(client, view.refuted), await _find_error(client, view))
         foreground.on_interruption(foreground.NOTHING_DONE)
         return 0
 
     return with_sender(job, work)
+
+
+async def _find_error(client: Client, view: JobView) -> errors.QuorateError | None:
+    """Return the error of a job that has failed. It points to the log only if this client has found one."""
+    log = b""
+    if view.program_failed:
+        with contextlib.suppress(errors.QuorateError):  # Showing the state of a job must not need its key.
+            log = await client.logs(view.job)
+    return ending(view) or failed(view, client.genesis.caps.limits, log)
 
 
 async def _at_work(client: Client, view: JobView) -> Live | None:
@@ -122,7 +132,9 @@ async def _at_work(client: Client, view: JobView) -> Live | None:
         return None
 
 
-def _print_view(view: JobView, client: Client, seen: Live | None, names: dict[str, str]) -> None:
+def _print_view(
+    view: JobView, client: Client, seen: Live | None, names: dict[str, str], error: errors.QuorateError | None
+) -> None:
     render.say(f"job: {view.job}")
     if name := view.name or client.name_of(view.job):
         render.say(f"name: {render.printable(name)}")
@@ -131,7 +143,7 @@ def _print_view(view: JobView, client: Client, seen: Live | None, names: dict[st
         render.say(f"shares: {operators_line(client.operators_of(view.job), 'hold them')}")
     if seen and seen.members:
         render.say(f"work: {work_line(seen)}")
-    if error := ending(view) or failed(view, client.genesis.caps.limits):
+    if error:
         render.say(f"error: {error.message}" + (f"; fix: {error.fix}" if error.fix else ""))
     if view.elements > 1:
         render.say(f"elements: {view.elements}")

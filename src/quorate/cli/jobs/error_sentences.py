@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 
 from quorate.cli.options.job_options import FOR_NETWORKS
+from quorate.cli.terminal import render
 from quorate.errors import JobError, NoNetwork, QuorateError
 
 TAKE_PROGRAMS = ("run", "submit", "quote")
@@ -48,6 +49,14 @@ def sentence_of(error: QuorateError, typed: Sequence[str] = ()) -> str:
     elif option in typed:
         field = option
     return str(QuorateError(message, field=field, limit=error.limit, fix=error.fix))
+
+
+def note_price(error: QuorateError) -> None:
+    """Print what the job has cost whose failure `error` reports, if there is such a job."""
+    from quorate.client.formatting.run_endings import describe_price
+
+    if price := describe_price(error):
+        render.note_field("paid", price)
 
 
 def find_job_command(given: Sequence[str]) -> int | None:

@@ -15,7 +15,7 @@ from quorate.api.error_codes import error_named
 from quorate.cli.jobs.live_log import LiveLog, work_line
 from quorate.cli.terminal import render
 from quorate.cli.terminal.transfer_display import TransferMeter
-from quorate.client.formatting.run_endings import more_time, out_of_stack
+from quorate.client.formatting.run_endings import more_time, out_of_stack, with_price
 from quorate.errors import NoNetwork, QuorateError, cause_and_fix
 from quorate.model.trap import RunStatus
 
@@ -109,11 +109,11 @@ def ending(view: JobView) -> QuorateError | None:
     from quorate.jobs.requester.timeouts import ADVICE
 
     if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
-        return out_of_stack()
+        return with_price(out_of_stack(), view)
     name = view.error or "JobFailed"
     fix = more_time(view) if name == "RunTimeout" and view.elements == 1 else ADVICE.get(name, "")
     said, own_fix = cause_and_fix(view.detail)
-    return error_named(name, said or f"the job is {view.state}", field="job", fix=own_fix or fix)
+    return with_price(error_named(name, said or f"the job is {view.state}", field="job", fix=own_fix or fix), view)
 
 
 class LineDisplay(nullcontext[None]):

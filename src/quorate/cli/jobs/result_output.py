@@ -17,12 +17,12 @@ from quorate.api.error_codes import exit_code
 from quorate.cli import products
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.bytecode_output import shown_call
-from quorate.cli.jobs.error_sentences import sentence_of
+from quorate.cli.jobs.error_sentences import note_price, sentence_of
 from quorate.cli.jobs.result_download import save_with_progress
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
-from quorate.client.formatting.run_endings import bad_end, stopped
+from quorate.client.formatting.run_endings import bad_end, stopped, with_price
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
@@ -112,7 +112,7 @@ async def write_result(
         print_value(found, output)
         return 0
     if found.status == RunStatus.STOPPED:
-        raise stopped(view.job)
+        raise with_price(stopped(view.job), view)
     if found.earlier:
         view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
@@ -131,7 +131,7 @@ async def write_result(
     if view.output_media == CALL_OUTCOME:
         parts, shown, trap = shown_call(parts[0], with_notes=not output.json)
         facts = facts | shown
-        error = trap or error
+        error = with_price(trap, view) if trap else error
     if found.proved:
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
@@ -191,6 +191,7 @@ def ended(
         return own or exit_code(error)
     if not own:
         raise error
+    note_price(error)
     render.note(render.printable(f"quorate: error: {sentence_of(error)}"))
     return own
 

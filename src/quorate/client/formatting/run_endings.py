@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from quorate import errors
 from quorate.client.formatting.units import printable, short, size
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from quorate.client.results.array_elements import Element
     from quorate.model.job import JobLimits
     from quorate.model.views import JobView
+
+E = TypeVar("E", bound=errors.QuorateError)
 
 MORE, MORE_MEMORY = 10, 2
 """The advice names a limit this many times as high as the one that was too low."""
@@ -63,6 +65,27 @@ class RunTerms(Protocol):
     def output_bytes_max(self) -> int: ...
 
 
+def with_price(error: E, view: RunTerms) -> E:
+    """Add to the error of a job what that job has cost. A run on this machine is free, and has no price."""
+    from quorate.model.views import JobView
+
+    if isinstance(view, JobView) and view.price_max_micro:
+        error.failed_job = view.job
+        error.paid_micro = view.paid_micro if view.settled else None
+    return error
+
+
+def describe_price(error: errors.QuorateError) -> str:
+    """Return the price of the job whose failure `error` reports, or an empty text if there is no such job."""
+    from quorate.market.amount_formatting import in_credits
+
+    if not error.failed_job:
+        return ""
+    if error.paid_micro is None:
+        return f"not yet; quorate status {short(error.failed_job)} shows the price once the job is settled"
+    return in_credits(error.paid_micro, rough=True)
+
+
 def stopped(job: str) -> errors.JobStopped:
     fix = f"run it again with --resume {short(job)}"
     return errors.JobStopped("the provider has stopped the job, which had saved its work", field="job", fix=fix)
@@ -73,13 +96,13 @@ def too_long() -> errors.ProofTooLong:
     return errors.ProofTooLong(said, field="job", fix="prove a shorter run, or choose --proof quorum")
 
 
-def failed(view: JobView, caps: JobLimits) -> errors.JobError | None:
+def failed(view: JobView, caps: JobLimits, log: bytes = b"") -> errors.JobError | None:
     """The error of a job whose program failed, as its members agreed; None for any other job."""
     if view.outcome == "stopped":
-        return stopped(view.job)
+        return with_price(stopped(view.job), view)
     if view.outcome == "proof_too_long":
-        return too_long()
-    return program_error(view, caps, view.outcome) if view.program_failed else None
+        return with_price(too_long(), view)
+    return program_error(view, caps, view.outcome, log=log) if view.program_failed else None
 
 
 def program_error(
@@ -91,11 +114,10 @@ def program_error(
     if name:
         ended += f", which stands for the signal {name}"
     said, fix = limit_reached(view, caps, outcome, is_native) or _from_log(f"ended with {ended}", log, is_native)
-    return errors.JobFailed(
-        f"the program {said}",
-        field="job",
-        fix=fix or usual_fix or (view.job and f"read the log with quorate logs {short(view.job)}"),
-    )
+    fix = fix or usual_fix
+    if not fix and view.job and log.strip():
+        fix = f"read the log with quorate logs {short(view.job)}"
+    return with_price(errors.JobFailed(f"the program {said}", field="job", fix=fix), view)
 
 
 def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
@@ -210,11 +232,8 @@ def bad_end(
     if not bad:
         if all(is_of_media(part.written, view.output_media) for part in parts):
             return None
-        return errors.JobFailed(
-            f"the result does not have the expected media type {view.output_media}",
-            field="job",
-            fix="report this to the program's author",
-        )
+        said = f"the result does not have the expected media type {view.output_media}"
+        return with_price(errors.JobFailed(said, field="job", fix="report this to the program's author"), view)
     first = bad[0]
     is_native = origin is not None and origin.is_native
     if len(parts) == 1:
@@ -222,4 +241,4 @@ def bad_end(
     assert first.error is not None
     said = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
     _, fix = limit_reached(view, caps, first.status, is_native) or ("", "add --json to see how each of them ended")
-    return errors.JobFailed(said, field="job", fix=fix)
+    return with_price(errors.JobFailed(said, field="job", fix=fix), view)

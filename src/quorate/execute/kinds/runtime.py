@@ -20,6 +20,7 @@ from quorate.model.workspace import RUN_INPUT
 class RuntimeKind(ProgramKind):
     word = RUNTIME
     is_judged = True
+    repeats_crashes = True
     suffix = ".py"
     reads_data = True
     runs_in_enclave = True

@@ -29,6 +29,7 @@ HANDS_ON = bytes.fromhex(
 class WasmKind(ProgramKind):
     word = "wasm"
     is_judged = True
+    repeats_crashes = True
     suffix = ".wasm"
     is_module = True
     reads_data = True

@@ -48,7 +48,17 @@ class WorkerStep:
     modules that the worker must keep until this step is done.
     """
 
-    __slots__ = ("booking", "compiling", "digest", "keep_artefact", "limit_s", "loads", "needs", "number")
+    __slots__ = (
+        "booking",
+        "compiling",
+        "digest",
+        "has_repeats",
+        "keep_artefact",
+        "limit_s",
+        "loads",
+        "needs",
+        "number",
+    )
 
     def __init__(self, number: int, booking: Booking | None, digest: bytes, limit_s: float) -> None:
         self.number = number
@@ -56,6 +66,7 @@ class WorkerStep:
         self.digest = digest
         self.limit_s = limit_s
         self.loads = False
+        self.has_repeats = False
         self.compiling = booking.task.compiling if booking else None
         self.needs = frozenset((digest,) if booking is None else (module.digest for module in booking.task.modules))
         self.keep_artefact: Callable[[bytes], object] | None = None  # stores the compiled code, if it is kept

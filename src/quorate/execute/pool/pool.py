@@ -2,7 +2,7 @@
 the guests do.
 
 * Each job has one clock. The pool starts it when the guest starts, and kills the worker when it runs out. Compilation
-  has a separate clock, for all modules of the program together.
+  has a separate clock, for all modules of the program together. A crashed run gets more time for its repeats.
 * Tasks start in the order of `run`. A worker gets more than one task only if the tasks before it have been quick so
   far. If a guest turns out to be slow, the tasks behind it go to the next free worker.
 * The pool has `warm` to `slots` workers. It starts one when the queue is worth it, and ends one that was idle for
@@ -343,6 +343,8 @@ class WorkerPool:
             feed(child, frame)
         elif isinstance(frame, frames.Saved):
             task_frames.keep_save(child, frame)
+        elif isinstance(frame, frames.Repeating):
+            task_frames.allow_repeats(child, frame)
         elif isinstance(frame, frames.Withdrawn):
             self._drop_void(child, frame.number)
         elif isinstance(frame, (*task_frames.ENDS, frames.Loaded)) and child.steps:
@@ -388,7 +390,9 @@ class WorkerPool:
                 step.booking.outcome.set_exception(task_frames.refusal(frame))
             else:
                 self._speeds.record(step.digest, task_frames.each_us(frame))
-                step.booking.outcome.set_result(task_frames.execution(frame, child, step.booking.task))
+                step.booking.outcome.set_result(
+                    task_frames.execution(frame, child, step.booking.task, step.has_repeats)
+                )
         return self._next_step(child)
 
     def _next_step(self, child: Child) -> None:

@@ -13,7 +13,7 @@ import msgspec
 
 from quorate import errors
 from quorate.execute import frames
-from quorate.execute.engine import TURN_MS, Batch, Execution, Limits, RunEnd, Task
+from quorate.execute.engine import REPEAT_TIME_FACTOR, TURN_MS, Batch, Execution, Limits, RunEnd, Task
 from quorate.model.trap import FAILURES, RunStatus
 from quorate.model.workspace import Workspace, files_bytes
 
@@ -71,6 +71,18 @@ def keep_save(child: Child, frame: frames.Saved) -> None:
         child.kill(RunStatus.WORKER_DEATH)
 
 
+def allow_repeats(child: Child, frame: frames.Repeating) -> None:
+    """Gives a crashed run the time for its repeats, or kills a worker that may not ask for it. That also ends a run
+    that was withdrawn too late."""
+    step = child.steps[0] if child.steps else None
+    task = step.booking.task if step and step.booking and step.number == frame.number and not step.loads else None
+    if step and task and task.limits.bills_crashes_by_use and not step.has_repeats:
+        step.has_repeats = True
+        step.limit_s += REPEAT_TIME_FACTOR * task.limits.run_ms / 1000
+    else:
+        child.kill(RunStatus.WORKER_DEATH)
+
+
 def each_us(frame: frames.DoneTask | frames.DoneBatch) -> int:
     """The average time of one run."""
     return frame.wall_us // len(frame.ends) if isinstance(frame, frames.DoneBatch) else frame.wall_us
@@ -83,7 +95,7 @@ def _given_bytes(task: Task) -> int:
     return files_bytes(task.workspace.files) + sum(map(len, inputs)) + len(inputs) * arguments
 
 
-def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Task) -> Execution:
+def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Task, has_repeats: bool) -> Execution:
     measured = Execution(
         status=RunStatus.SUCCESS,
         in_bytes=_given_bytes(task),
@@ -92,6 +104,7 @@ def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Tas
         wall_ms=-(-frame.wall_us // 1000),
         engine_version=child.engine_version,
         layers=child.layers,
+        has_repeats=has_repeats,
     )
     if isinstance(frame, frames.DoneBatch):
         return msgspec.structs.replace(

@@ -11,18 +11,19 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 import blake3
 from msgspec.structs import replace
 
 from quorate.execute.engine import RunEnd, Task
 from quorate.execute.runtimes.chunk_format import COPIES, ENDS, HEAD_BYTES, CallChunk, packed_end, packed_list
+from quorate.execute.wasm.crash_fuel import find_crash_bill
 from quorate.execute.wasm.memory_reset import MemorySnapshot
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.snapshot import SessionSnapshot
-from quorate.execute.wasm.wasmtime_engine import Attach
+from quorate.execute.wasm.wasmtime_engine import Attach, CompiledProgram
 from quorate.model.trap import FAILURES, RunStatus
 from quorate.model.workspace import RunFile
 
@@ -32,6 +33,16 @@ if TYPE_CHECKING:
 REWIND, UNTOUCHED, ENDED = (0x51C4 << 48 | signal << 8 for signal in range(3))
 """UNTOUCHED succeeds if the call has made no name, and opened no file to write. ENDED comes with the exit code."""
 REWIND_FUEL = 2_000_000
+Start: TypeAlias = Callable[[Task, Attach], RunEnd]
+"""Runs a new guest to its end."""
+
+
+class _CrashedCall(NamedTuple):
+    """A call that has trapped, the fuel that it is billed at least, and its budget."""
+
+    given: bytes
+    least_fuel: int
+    budget: int
 
 
 class ChunkRun:
@@ -53,9 +64,37 @@ class ChunkRun:
         """What the present guest had used at its first REWIND, and 0 before."""
         self._call_fuel: int | None = None
         """The budget of the call that runs now."""
+        self._crashed: list[_CrashedCall] = []
+        self._has_run_out = False
 
-    def run(self, start: Callable[[Task, Attach], RunEnd]) -> RunEnd:
-        """`start` runs a new guest to its end."""
+    def run_and_bill(self, start: Start, program: CompiledProgram, on_repeat: Callable[[], None]) -> RunEnd:
+        """Runs the chunk, and then takes from its bill what its crashed calls have not used.
+
+        During the run a crash still takes the call's whole budget. So the same calls are dropped under either rule of
+        billing, and a jury or a spot check gets the same result.
+        """
+        ended = self._run(start)
+        limits = self._task.limits
+        if not limits.bills_crashes_by_use or ended.status in FAILURES:
+            return ended
+        if not self._ends and ended.fuel_used == limits.fuel and ended.status is not RunStatus.OUT_OF_FUEL:
+            # The imports have crashed. No call has begun, so the engine can repeat them like any other run.
+            on_repeat()
+            return start(replace(self._task, stdin=COPIES), self._attach)
+        unused = 0
+        for call in self._crashed:
+            on_repeat()
+            runs_out = partial(self._runs_out, start, call.given)
+            unused += call.budget - find_crash_bill(call.least_fuel, program.body_bytes_max, call.budget, runs_out)
+        return replace(ended, fuel_used=ended.fuel_used - unused)
+
+    def _runs_out(self, start: Start, given: bytes, fuel: int) -> bool:
+        """Repeats one call, and returns whether it needs more than `fuel`."""
+        repeat = ChunkRun(self._task, self._chunk._replace(calls=[given], fuel=fuel), self._pages, self._judged)
+        repeat._run(start)
+        return repeat._has_run_out
+
+    def _run(self, start: Start) -> RunEnd:
         limits, memory_bytes = self._task.limits, 0
         while not self._is_over:
             ended = self._run_guest(start)
@@ -68,19 +107,26 @@ class ChunkRun:
         files = (RunFile(ENDS, packed_list(self._ends)),)
         return RunEnd(RunStatus.SUCCESS, used, guest_memory_bytes=memory_bytes, files=files)
 
-    def _run_guest(self, start: Callable[[Task, Attach], RunEnd]) -> RunEnd:
-        limits = replace(self._task.limits, fuel=self._fuel_left)
+    def _run_guest(self, start: Start) -> RunEnd:
+        # The engine must not repeat this guest, because its signals change the state of the chunk.
+        limits = replace(self._task.limits, fuel=self._fuel_left, bills_crashes_by_use=False)
         self._import_fuel = 0
         try:
             ended = start(replace(self._task, stdin=COPIES, limits=limits), self._attach)
             is_exact = self._session is not None and self._session.ending is not None
+            counted_fuel = self._session.meter.fuel_used if self._session else 0
         finally:
             self._session = self._snapshot = None
             self._pages.forget()
+        self._has_run_out = ended.status is RunStatus.OUT_OF_FUEL
         if not self._import_fuel:
             self._fuel_left -= ended.fuel_used
             self._is_over = True
-        elif self._call_fuel is not None:  # a trap costs the whole budget, as in any run
+        elif self._call_fuel is not None:
+            if not (is_exact or self._has_run_out):
+                # Each repeat imports again, so much smaller budgets would take more time than they could save.
+                least_fuel = max(counted_fuel - self._import_fuel, self._import_fuel // 4)
+                self._crashed.append(_CrashedCall(self._chunk.calls[len(self._ends)], least_fuel, self._call_fuel))
             self._keep(ended, ended.fuel_used - self._import_fuel if is_exact else self._call_fuel)
         return ended
 

@@ -71,8 +71,10 @@ class MappedRuntime:
             )
         if self._pages is None or (chunk := chunk_in(task.stdin)) is None:
             return self._run(program, task, world)
-        return ChunkRun(task, chunk, self._pages, partial(self._judged, task)).run(
-            lambda one, attach: self._run(program, one, GuestWorld(world.mounts, attach=attach))
+        return ChunkRun(task, chunk, self._pages, partial(self._judged, task)).run_and_bill(
+            lambda one, attach: self._run(program, one, GuestWorld(world.mounts, attach=attach)),
+            program,
+            world.on_repeat,
         )
 
     def _run(self, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:

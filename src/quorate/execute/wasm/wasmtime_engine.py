@@ -11,8 +11,8 @@ How a run ends. Votes depend on these rules, so they are part of the engine's be
   run then trapped with `unreachable` (what allocators and panics do when memory is gone) or out of bounds (using
   memory that was not given). A program that copes with the refusal, or exits by itself, is not affected.
 * Fuel billed: what was used, when the run returned, exited or met `unreachable` (the engine has an exact figure
-  then). Any other trap is billed the whole budget: wasmtime keeps fuel in a register between calls and may report
-  none used at the time of a trap.
+  then). At any other trap wasmtime has the fuel in a register. With `bills_crashes_by_use`, `crash_fuel` finds the
+  bill by repeating the run. Without it, such a trap is billed the whole budget.
 * Thrown values count towards the memory limit. One that nothing catches ends the run as `uncaught_exception`.
 * Stack overflow depends on the compiler, so it is a failure and no vote.
 
@@ -40,6 +40,7 @@ from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Tas
 from quorate.execute.wasm import import_policy, settings
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
+from quorate.execute.wasm.crash_fuel import find_crash_bill
 from quorate.execute.wasm.data_segments import joined
 from quorate.execute.wasm.linear_memory import LinearMemories
 from quorate.execute.wasm.link_check import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
@@ -120,6 +121,12 @@ class CompiledProgram(NamedTuple):
         outlines = (self.outline, *(library.outline for _, library in self.libraries))
         return sum(outline.memory_pages_min for outline in outlines) * WASM_PAGE_BYTES
 
+    @property
+    def body_bytes_max(self) -> int:
+        """The size of its largest function, which bounds the instructions that can run without a loop or a call."""
+        outlines = (self.outline, *(library.outline for _, library in self.libraries))
+        return max((end - start for outline in outlines for start, end in outline.bodies), default=0)
+
 
 Libraries: TypeAlias = Mapping[Digest, CompiledProgram]
 """Compiled dependencies by the digests of their modules."""
@@ -130,7 +137,8 @@ Attach: TypeAlias = Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], N
 class GuestWorld(NamedTuple):
     """What a command gets beside its task. `enter` takes the place of the call of its entry, and returns the exit
     code. `attach` runs before either. If the command `has_image`, one of the two must cover all of its memory with
-    that before the guest runs."""
+    that before the guest runs. `on_repeat` is called before a crashed run is repeated. A repeat calls `mounts`,
+    `enter` and `attach` again."""
 
     mounts: Sequence[Mount] = ()
     listener: GuestListener | None = None
@@ -138,6 +146,7 @@ class GuestWorld(NamedTuple):
     taker: SaveTaker | None = None
     has_image: bool = False
     attach: Attach | None = None
+    on_repeat: Callable[[], None] = lambda: None
 
 
 PLAIN_WORLD = GuestWorld()
@@ -199,6 +208,8 @@ class WasmtimeEngine:
         self._creator = creator_of(self._memory)
         self._engine = engine_with(self._creator, settings.CONTRACT_SETTINGS if guard.contract else settings.SETTINGS)
         self._wasi = WasiImports()
+        self._is_fuel_stale = False
+        """Whether the last run ended at a trap for which the engine has not stored its fuel."""
         self._linker = self._wasi.linker(self._engine)
         atexit.register(self._close)
 
@@ -310,7 +321,26 @@ class WasmtimeEngine:
 
     def run_admitted(self, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
         """Like `run`, for a linked program whose imports and entry the caller has checked."""
+        ended = self._run_once(program, task, world)
+        if not (task.limits.bills_crashes_by_use and self._is_fuel_stale):
+            return ended
+        if world.taker is not None and world.taker.has_notice():
+            # The guest may have seen the notice, so a repeat could take another path. Such a job has no vote.
+            return ended
+        # The guest's clocks follow the fuel that it has used, and not its budget, so a repeat takes the same path.
+        quiet = world._replace(listener=None, taker=None)
+
+        def runs_out(fuel: int) -> bool:
+            world.on_repeat()
+            repeat = msgspec.structs.replace(task, limits=msgspec.structs.replace(task.limits, fuel=fuel))
+            return self._run_once(program, repeat, quiet).status is RunStatus.OUT_OF_FUEL
+
+        bill = find_crash_bill(ended.fuel_used, program.body_bytes_max, task.limits.fuel, runs_out)
+        return msgspec.structs.replace(ended, fuel_used=bill)
+
+    def _run_once(self, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
         limits = task.limits
+        self._is_fuel_stale = False
         if program.memory_bytes_min > limits.memory_bytes:
             return RunEnd(RunStatus.MEMORY_LIMIT, 0)
         if program.link_fuel > limits.fuel:
@@ -387,6 +417,8 @@ class WasmtimeEngine:
             ended = self._trapped(store, trap, task.limits)
         except GuestStopped as stop:
             ended = session.stop(stop)
+        if session.ending is not None:  # a call has ended the run before the trap, and has counted its fuel
+            self._is_fuel_stale = False
         ended = session.finish(ended)
         if isinstance(session.fault, UserError):
             raise session.fault
@@ -430,7 +462,14 @@ class WasmtimeEngine:
         status = _TRAPS.get(code.name) if code is not None else _CAUSES.get(cause.partition(":")[0])
         if status is None:
             raise HostFault(f"the engine stopped with an unknown trap: {code or cause[:200]}")
-        used = _used(store, limits) if status is RunStatus.UNREACHABLE else limits.fuel
+        if status is RunStatus.UNREACHABLE:
+            used = _used(store, limits)
+        elif status is RunStatus.OUT_OF_FUEL or not limits.bills_crashes_by_use:
+            used = limits.fuel
+        else:
+            used = min(_used(store, limits), limits.fuel)
+            # A stack overflows at a call, where the engine has just stored its fuel.
+            self._is_fuel_stale = status is not RunStatus.NATIVE_STACK_OVERFLOW
         return _within(limits, RunEnd(self._blame_memory(status), used))
 
     def _blame_memory(self, status: RunStatus) -> RunStatus:

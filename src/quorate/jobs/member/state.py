@@ -9,8 +9,9 @@ import msgspec
 
 from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest
-from quorate.jobs.decoded_bodies import agreement_of, create_cached_decoder, job_of
+from quorate.jobs.decoded_bodies import agreement_of, create_cached_decoder, find_funding_protocol, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
+from quorate.market.crash_bills import bills_crashes_by_use
 from quorate.market.unfinished_runs import is_paid_by_use
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.assignment import Assignment, Brief
@@ -20,7 +21,6 @@ from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
 from quorate.model.job import Job
 from quorate.model.ledger_events import WindowsOpened
-from quorate.model.network import Checkpoint
 from quorate.model.protocols import rules_among
 from quorate.model.run_use import RunUse
 from quorate.model.signed_statements import Proven, Signed
@@ -103,10 +103,18 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the provider is paid for the resources that the run used, even without a result. Use it only after
         the assignment was checked.
         """
+        return rules_among([self._protocol]).pays_unfinished_runs and is_paid_by_use(self.job.core)
+
+    @property
+    def bills_crashes_by_use(self) -> bool:
+        """Whether a crashed run is billed for the fuel that it used. Use it only after the assignment was checked."""
+        return bills_crashes_by_use(self.job.core, self._protocol)
+
+    @property
+    def _protocol(self) -> int:
+        """The protocol under which the job was funded."""
         brief = self.context
-        offer = brief.offer if self.terms.channel else None
-        protocol = (offer or _checkpoint_of(brief.escrow.checkpoints[0].body)).protocol
-        return rules_among([protocol]).pays_unfinished_runs and is_paid_by_use(self.job.core)
+        return find_funding_protocol(brief.escrow, brief.offer if self.terms.channel else None)
 
     @property
     def number(self) -> int:
@@ -140,7 +148,6 @@ def compute_assignment_id(body: bytes) -> Digest:
 
 
 brief_of = create_cached_decoder(Brief)
-_checkpoint_of = create_cached_decoder(Checkpoint)
 
 
 @lru_cache(maxsize=512)

@@ -6,9 +6,11 @@ Each job sets its own phase timeouts. Those for peers are the same for all jobs.
 
 from __future__ import annotations
 
+from quorate.jobs.decoded_bodies import find_funding_protocol
 from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.ledger.result_parts import is_large
+from quorate.market.crash_bills import compute_repeat_ms
 from quorate.model.units import HOUR_MS, Millis
 
 PROBE_MS = 2_000
@@ -104,7 +106,19 @@ def _compute_round_deadline(state: JobState) -> Millis:
     if waiting:
         return Millis(max(waiting) + state.value.core.timeouts.transfer_ms)
     last = max((slot.started_ms for slot in live), default=state.stage_ms)
-    return Millis(last + state.value.core.timeouts.run_ms + state.value.core.timeouts.prove_ms + 2 * RUN_GRACE_MS)
+    timeouts = state.value.core.timeouts
+    return Millis(last + timeouts.run_ms + _compute_repeat_ms(state) + timeouts.prove_ms + 2 * RUN_GRACE_MS)
+
+
+def _compute_repeat_ms(state: JobState) -> int:
+    """Return how long the job's providers may take to find the bill of a crash, beyond its time limit.
+
+    A provider ends any other run at that limit by itself, and reports the timeout at once.
+    """
+    if state.escrow is None:
+        return 0
+    protocol = find_funding_protocol(state.escrow, state.offer if state.terms.channel else None)
+    return compute_repeat_ms(state.value.core, protocol)
 
 
 def compute_commit_deadline(state: JobState, slot: Slot) -> int:
@@ -113,7 +127,8 @@ def compute_commit_deadline(state: JobState, slot: Slot) -> int:
     The time is in Unix milliseconds, and does not include the grace period.
     """
     core = state.value.core
-    return slot.started_ms + core.run_ms_most + core.timeouts.prove_ms + estimate_sealing_ms(core.limits.output_bytes)
+    run_ms = core.run_ms_most + _compute_repeat_ms(state)
+    return slot.started_ms + run_ms + core.timeouts.prove_ms + estimate_sealing_ms(core.limits.output_bytes)
 
 
 def compute_reveal_deadline(state: JobState) -> int:

@@ -155,6 +155,7 @@ class Runs:
             order = RunSealed(
                 state.context.job.body, state.agreement_id, self._node.node_id, state.order.wrap, blob, codes, more
             )
+            order = replace(order, bills_crashes_by_use=state.bills_crashes_by_use)
             return await self._in_enclave(order, state) if is_wanted() else Ended(None)
         place = Place(self._node.node_id, state.agreement_id, self._seal_key, state.number, modules[0].code)
         try:
@@ -162,7 +163,8 @@ class Runs:
             modules = await program.open(job, opened.secret)
             if job.core.sealed_modules:
                 self._keep_decrypted(program, sum(len(module.code) for module in modules))
-            guest = guest_of(job.core, opened.plaintext, modules, further)._replace(engine=state.terms.engine)
+            guest = guest_of(job.core, opened.plaintext, modules, further)
+            guest = guest._replace(engine=state.terms.engine, bills_crashes_by_use=state.bills_crashes_by_use)
             if opened.seeds:
                 guest = guest._replace(trio=Trio(state.agreement_id, state.members, state.number, opened.seeds))
             if kind.has_wheels and self.wheels:

@@ -21,6 +21,7 @@ from quorate.ledger.jury import INEXACT, LONG, PRIVATE, PROVED, STOPPABLE, find_
 from quorate.ledger.state import RETAIN_MS
 from quorate.ledger.status_codes import Status
 from quorate.market.amount_formatting import in_credits
+from quorate.market.crash_bills import extend_term_ms
 from quorate.market.matching import term_ms
 from quorate.market.pricing import spend_at_most
 from quorate.messaging.envelopes import Message, Outgoing
@@ -178,7 +179,8 @@ class Juries:
 
     def _terms(self, state: JobState, case: Case) -> Agreement:
         node, core = self._node, state.value.core
-        term = core.timeouts.match_ms + term_ms(core.timeouts, 1, node.genesis.windows)
+        usual_ms = term_ms(core.timeouts, 1, node.genesis.windows)
+        term = core.timeouts.match_ms + extend_term_ms(usual_ms, core, node.members.protocol, 1, node.genesis)
         return Agreement(
             network=node.network,
             job=state.job_id,
