@@ -31,11 +31,13 @@ class QuorateError(Exception):
         retry_after_s: How many seconds to wait before trying again, or 0 if that is unknown.
         failed_job: The id of the job on a network whose failure this error reports, or empty.
         paid_micro: What that job has cost, in micro-credits, or None if it is not settled yet.
+        due_micro: Until then, about what it will cost according to its providers, or 0 if that is unknown.
     """
 
     retry_after_s = 0
     failed_job = ""
     paid_micro: int | None = None
+    due_micro = 0
 
     def __init__(self, message: str, *, field: str = "", limit: str = "", fix: str = "") -> None:
         super().__init__(message)

@@ -122,3 +122,20 @@ async def test_only_a_call_that_draws_without_a_seed_of_its_own_is_recorded() ->
         ends = ends_of(await pool.run(chunk(task, *is_recorded)))
     assert {end[0] for end in ends} == {"success"}
     assert [b"random\0" in end[4].get(RECORD, b"") for end in ends] == list(is_recorded.values())
+
+
+async def test_a_crashed_call_is_billed_for_its_use_and_the_result_stays() -> None:
+    crash = "sys.setrecursionlimit(10**8)\nclass A:\n  def __repr__(self): return repr(self)\nrepr(A())"
+    usual = function_task("python-small")
+    released = chunk(
+        replace(usual, limits=replace(usual.limits, fuel=10**12)), "", crash, "os.abort()", "", fuel=10**11
+    )
+    by_use = replace(released, limits=replace(released.limits, bills_crashes_by_use=True))
+    async with runtime_pool() as pool:
+        empty = await pool.run(chunk(usual, ""))
+        whole = await pool.run(released)
+        billed = await pool.run(by_use)
+    assert [end[0] for end in ends_of(billed)] == ["success", "out_of_bounds", "unreachable", "success"]
+    assert billed.files == whole.files
+    assert whole.fuel_used > 2 * 10**11
+    assert 3 * empty.fuel_used < billed.fuel_used < 5 * empty.fuel_used, "it imports three times"

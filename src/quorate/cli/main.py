@@ -138,7 +138,7 @@ def ended_with(error: QuorateError, given: list[str]) -> int:
     if error.failed_job:
         from quorate.cli.jobs.error_sentences import note_price
 
-        choices |= {"job": error.failed_job, "paid_micro": error.paid_micro}
+        choices |= {"job": error.failed_job, "paid_micro": error.paid_micro, "due_micro": error.due_micro}
         if "--json" not in _own(given):
             note_price(error)
     return _end(exit_code(error), problem.title, f"error: {for_people(error, given)}", given, **more, **choices)

@@ -207,6 +207,9 @@ class _Array:
         verdict, elements = self._verdict, len(self._task.inputs)
         if self._saves.has_notice and verdict in (None, RunStatus.CANCELLED):
             verdict = None if self._ends else RunStatus.CANCELLED
+        if verdict is RunStatus.NATIVE_STACK_OVERFLOW and self._task.limits.bills_crashes_by_use:
+            fuel = self._total.fuel_used + sum(end.fuel_used for end in self._ends.values())
+            return msgspec.structs.replace(self._total, status=verdict, fuel_used=fuel)
         if verdict is not None:
             return msgspec.structs.replace(self._total, status=verdict, fuel_used=0)
         ends = tuple(self._ends.get(place) or RunEnd(RunStatus.STOPPED, 0) for place in range(elements))

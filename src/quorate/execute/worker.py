@@ -340,7 +340,8 @@ class Worker:
                 limit="1",
             )
             return frames.refusal_of(order.number, fault, fault.field)
-        return self._measured(order.number, lambda: self.calls.run(contract, task), task)
+        on_repeat = partial(self._announce_repeat, order)
+        return self._measured(order.number, lambda: self.calls.run(contract, task, on_repeat), task)
 
     def _measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
         wall, cpu = self._begin(task.limits.run_ms)

@@ -51,12 +51,14 @@ class Ack(Value, frozen=True, tag="ack"):
 
 class Started(Value, frozen=True, tag="started"):
     """The member has fetched and checked everything, and the guest runs. This ends the transfer clock and starts the
-    run clock."""
+    run clock. With `is_repeating`, the member is past the time limit, because it repeats a crashed run to find its
+    bill."""
 
     network: Hash
     agreement: Hash
     round: Count
     member: Node
+    is_repeating: Annotated[bool, Since(13)] = False
 
 
 class CancelOrder(Value, frozen=True, tag="cancel_order"):

@@ -82,7 +82,7 @@ class JobView(msgspec.Struct, frozen=True):
         is_upheld: For the job of a jury, whether it upheld the disputed result.
         phase: The name in release 0.1.0 for `doing`.
         outvoted: The operators whose result differed from the accepted one.
-        due_micro: For a cancelled job that is not settled yet, what it will cost according to its providers.
+        due_micro: For a job without a result that is not settled yet, what it will cost according to its providers.
         kind: The kind of the program, such as `wasm`.
         entry: The entry point of the program.
         contract: The id of the contract that the job calls, or empty.

@@ -132,7 +132,10 @@ async def test_watch_tells_each_change_until_the_end(ask: Asked, desk: BoxedHand
         "state: timed out",
     ]
     fix = "pass --run-seconds 300"
-    assert (done.code, done.err) == (56, f"quorate: error: no member finished in 30 s; fix: {fix}\n")
+    assert (done.code, done.err) == (
+        56,
+        f"paid     0 credits\nquorate: error: no member finished in 30 s; fix: {fix}\n",
+    )
 
 
 @pytest.mark.slow

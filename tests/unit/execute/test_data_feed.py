@@ -15,11 +15,12 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import BadSeal
 from quorate.execute import frames
 from quorate.execute.arrays import Arrays
-from quorate.execute.engine import COMMAND, Batch, Task
+from quorate.execute.engine import COMMAND, Batch, Limits, Task
 from quorate.execute.pool import task_frames
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
+from quorate.execute.worker import ALARM_GRACE_S
 from quorate.model.dataset import BLOCK_BYTES
 from quorate.model.workspace import NO_WORKSPACE
 
@@ -99,3 +100,23 @@ def test_a_worker_gets_no_key() -> None:
     sent = frames.encode(task_frames.order(1, task(b"")))
     assert b"a/first" in sent
     assert not any(data.key in sent for data in SETS)
+
+
+@pytest.mark.parametrize("elements", [0, 3], ids=["one run", "an array"])
+async def test_the_repeat_of_a_crash_reads_again_and_may_pass_the_time_limit(pool: WorkerPool, elements: int) -> None:
+    limits = Limits(run_ms=2_000, bills_crashes_by_use=True)
+    asked: list[int] = []
+
+    async def slow_in_the_first_repeat(place: int, block: int) -> bytes:
+        asked.append(block)
+        if len(asked) == 2:
+            await asyncio.sleep(limits.run_ms / 1000 + ALARM_GRACE_S + 0.2)
+        return await plain(place, block)
+
+    module = wat_to_wasm(PEEK.replace("(br $next)", "(drop (i32.load (i32.const -8)))"))
+    form = {"kind": Batch, "inputs": (in_blocks(0),) * elements} if elements else {}
+    crashing = task(in_blocks(0), slow_in_the_first_repeat, limits=limits, **form)
+    crashing = msgspec.structs.replace(crashing, module=module, digest=blob_digest(module))
+    ran = await Arrays(pool, 1).run(crashing, limits.run_ms, slots=1)
+    ends = [(end.status, end.fuel_used) for end in ran.ends or (ran,)]
+    assert ends == [("out_of_bounds", 1 << 21)] * max(1, elements)

@@ -158,6 +158,8 @@ def _print_view(
         render.say(f"jury: {named(view.jury_line, names)}")
     if view.settled and view.price_max_micro:
         render.say(f"paid: {in_credits(view.paid_micro)}")
+    elif view.due_micro:
+        render.say(f"price: about {in_credits(view.due_micro)}")
     elif view.price_max_micro:
         render.say(f"price: at most {in_credits(view.price_max_micro)}")
 

@@ -106,7 +106,12 @@ async def write_result(
     If the program failed, its error follows its output. `ran` says that this command ran the job. `live` may already
     have printed a part of the output.
     """
-    found = await client.result(view.job)
+    try:
+        found = await client.result(view.job)
+    except errors.JobError as fault:
+        if view.ended and not view.has_result:
+            with_price(fault, view)
+        raise
     if print_value := products.result_printer(found):
         require_no_files(where.folder or where.stdout)
         print_value(found, output)

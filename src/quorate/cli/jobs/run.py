@@ -300,7 +300,7 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Progr
     view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
     if view.has_result and not output.json and (log := live.rest("stderr", await client.logs(job))):
         render.note(log.decode(errors="replace").removesuffix("\n"))
-    if view.price_max_micro or view.has_result:
+    if view.has_result or (view.price_max_micro and not view.due_micro):  # what is due waits for a ledger window
         with contextlib.suppress(errors.WorldError):
             view = view if view.settled else await client.wait_settled(job, SETTLING_S)
     if error := ending(view):

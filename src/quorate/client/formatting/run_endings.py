@@ -72,6 +72,7 @@ def with_price(error: E, view: RunTerms) -> E:
     if isinstance(view, JobView) and view.price_max_micro:
         error.failed_job = view.job
         error.paid_micro = view.paid_micro if view.settled else None
+        error.due_micro = view.due_micro
     return error
 
 
@@ -81,9 +82,10 @@ def describe_price(error: errors.QuorateError) -> str:
 
     if not error.failed_job:
         return ""
-    if error.paid_micro is None:
-        return f"not yet; quorate status {short(error.failed_job)} shows the price once the job is settled"
-    return in_credits(error.paid_micro, rough=True)
+    if error.paid_micro is not None:
+        return in_credits(error.paid_micro, rough=True)
+    due = f", but about {in_credits(error.due_micro, rough=True)} are due" if error.due_micro else ""
+    return f"not yet{due}; quorate status {short(error.failed_job)} shows the final price"
 
 
 def stopped(job: str) -> errors.JobStopped:

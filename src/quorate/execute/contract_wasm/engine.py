@@ -3,12 +3,13 @@ those of `wasm/wasmtime_engine.py`.
 
 One cycle is one unit of wasmtime's fuel. The number of cycles is exact if the run returned, ended at `unreachable`, or
 was ended by the host. Any other trap costs the whole limit, because the engine then does not know the exact number.
-`pc` is always 0.
+`find_bill` finds what such a call is billed for, which leaves its outcome as it is. `pc` is always 0.
 """
 
 from __future__ import annotations
 
 import ctypes
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 import wasmtime
@@ -19,6 +20,7 @@ from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.declaration import Interface, interface_of
 from quorate.execute.contract_wasm.host_functions import ContractSession
 from quorate.execute.wasm.compile_limits import CONTRACTS
+from quorate.execute.wasm.crash_fuel import find_crash_bill
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE
 from quorate.execute.wasm.wasmtime_engine import (
     TABLE_ELEMENTS_MAX,
@@ -60,6 +62,7 @@ class WasmContract(NamedTuple):
     module: wasmtime.Module
     linked: wasmtime.InstancePre
     memory_bytes_min: int
+    body_bytes_max: int
 
 
 class _Run(NamedTuple):
@@ -84,6 +87,8 @@ class ContractEngine:
         self._linker = wasmtime.Linker(self._engine.native)
         self._session: ContractSession | None = None
         self._ending: BaseException | None = None
+        self._stale_cycles: int | None = None
+        """What the engine had stored when the last call crashed, or None if its cycles are exact."""
         self._imports = [self._define(name, function) for name, function in abi.IMPORTS.items()]
 
     def compile(self, module: bytes) -> WasmContract:
@@ -138,10 +143,22 @@ class ContractEngine:
             raise HostFault("this machine could not allocate the memory that the contract declares")
         return outcome
 
+    def find_bill(self, compiled: WasmContract, outcome: CallEnd, repeat: Callable[[int], CallEnd]) -> int:
+        """Returns the cycles to bill for the last call, which has this `outcome`. `repeat` runs that call again with
+        another limit."""
+        if self._stale_cycles is None:
+            return outcome.cycles
+
+        def runs_out(cycles: int) -> bool:
+            return repeat(cycles).trap is Trap.OUT_OF_CYCLES
+
+        return find_crash_bill(self._stale_cycles, compiled.body_bytes_max, outcome.cycles, runs_out)
+
     def _run(self, run: _Run, linked: wasmtime.InstancePre, name: str, placed: Placed) -> CallEnd:
         run.store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=1, tables=TABLES_MAX, memories=1)
         run.store.set_fuel(run.limit + FUEL_RESERVE)
         self._session, self._ending = run.session, None
+        self._stale_cycles = None
         try:
             instance = linked.instantiate(run.store)
             for at, data in placed.data:
@@ -158,7 +175,7 @@ class ContractEngine:
 
     def _compiled(self, interface: Interface, program: CompiledProgram) -> WasmContract:
         linked = self._linker.instantiate_pre(program.module)
-        return WasmContract(interface, program.module, linked, program.memory_bytes_min)
+        return WasmContract(interface, program.module, linked, program.memory_bytes_min, program.body_bytes_max)
 
     def _ended(self, run: _Run, results: Any) -> CallEnd:
         """The outcome of a run that has returned or named DONE."""
@@ -192,6 +209,8 @@ class ContractEngine:
         found = _TRAPS.get(code.name) if code is not None else None
         if found is None:
             raise HostFault(f"the engine stopped with an unknown trap: {trap.message[:200]}")
+        if found is not Trap.OUT_OF_CYCLES:
+            self._stale_cycles = run.paid
         return CallEnd(CallStatus.TRAP, found, 0, run.limit)
 
     def _stopped(self, run: _Run) -> CallEnd:

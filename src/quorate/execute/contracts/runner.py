@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import TooLarge
-from quorate.execute.contract_wasm.engine import ContractEngine, NativeStackOverflow
+from quorate.execute.contract_wasm.engine import ContractEngine, NativeStackOverflow, WasmContract
 from quorate.execute.contract_wasm.section import is_wasm_contract
 from quorate.execute.contracts.c_interpreter import MODULE, MachineEngine
 from quorate.execute.contracts.outcomes import arguments_of, context_of, ended, state_of
@@ -43,11 +43,13 @@ def is_contract(program: bytes) -> bool:
 
 
 class LoadedContract(NamedTuple):
-    """A loaded contract. `call` runs it. `artefact` is its machine code, if that is stored."""
+    """A loaded contract. `call` runs it. `artefact` is its machine code, if that is stored. Bytecode has no
+    `module`."""
 
     memory_bytes: int
     call: Calling
     artefact: bytes = b""
+    module: WasmContract | None = None
 
 
 class CallRunner:
@@ -80,7 +82,8 @@ class CallRunner:
             return self._modules.run(compiled, call, state, context)
 
         kept = wants_artefact and contract.wasm_tier == AHEAD_OF_TIME
-        return LoadedContract(contract.max_memory_bytes, call, self._modules.artefact(compiled) if kept else b"")
+        stored = self._modules.artefact(compiled) if kept else b""
+        return LoadedContract(contract.max_memory_bytes, call, stored, compiled)
 
     def _on_machine(
         self, binary: bytes, call: Call, state: ContractState, context: Context, address: Digest
@@ -92,9 +95,9 @@ class CallRunner:
         except EngineFault as fault:
             raise HostFault(str(fault)) from None
 
-    def run(self, ready: LoadedContract, task: Task) -> RunEnd:
+    def run(self, ready: LoadedContract, task: Task, on_repeat: Callable[[], None] = lambda: None) -> RunEnd:
         """Runs a call. Raises a UserError if contract, function or arguments are invalid, and HostFault if this machine
-        fails."""
+        fails. `on_repeat` is called before a crashed call is repeated to find its bill."""
         world = decode(task.world, CallWorld)
         state = state_of(world)
         if ready.memory_bytes > task.limits.memory_bytes:
@@ -105,7 +108,15 @@ class CallRunner:
         except NativeStackOverflow:
             return RunEnd(RunStatus.NATIVE_STACK_OVERFLOW, 0)
         status, output = ended(outcome, state, task.limits.output_bytes)
-        return RunEnd(status, outcome.cycles, output, guest_memory_bytes=ready.memory_bytes)
+
+        def repeat(cycles: int) -> CallEnd:
+            on_repeat()
+            return ready.call(Call(call.function, call.arguments, cycles), state, context_of(world), task.digest)
+
+        bill = outcome.cycles
+        if ready.module is not None and task.limits.bills_crashes_by_use:
+            bill = self._modules.find_bill(ready.module, outcome, repeat)
+        return RunEnd(status, bill, output, guest_memory_bytes=ready.memory_bytes)
 
 
 def _translator() -> Callable[[bytes], Calling]:

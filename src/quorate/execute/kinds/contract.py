@@ -174,6 +174,7 @@ def _require_room_for_outcome(core: JobCore) -> None:
 
 class WasmContractKind(ContractKind):
     word = "wasm"
+    repeats_crashes = True
     suffix = ".wasm"
     is_module = True
     known = CALLED_WASM

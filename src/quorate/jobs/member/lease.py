@@ -38,6 +38,7 @@ from quorate.jobs.member.state import (
     ProofFailed,
     ProofMade,
     Ran,
+    Repeating,
     Running,
     Stopped,
     Unopenable,
@@ -82,6 +83,7 @@ __all__ = [
     "OwnCommit",
     "Ran",
     "Received",
+    "Repeating",
     "Restarted",
     "Running",
     "Settled",
@@ -272,6 +274,11 @@ def _on_running(state: LeaseState, event: Running, now: Millis) -> LeaseStep:
     state, effects = _on_lingering(state, Lingering(), now)
     state = msgspec.structs.replace(state, started=True)
     return state, (*effects, build_started(state))
+
+
+def _on_repeating(state: LeaseState, event: Repeating, now: Millis) -> LeaseStep:
+    """Ask the requester's node to wait while this provider finds the bill of a crash."""
+    return state, (build_started(state, is_repeating=True),)
 
 
 def _refuse(state: LeaseState, reason: str, now: Millis) -> LeaseStep:
@@ -665,6 +672,7 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("fetching", Lingering): _on_lingering,
     ("running", Lingering): _on_lingering,
     ("running", Running): _on_running,
+    ("running", Repeating): _on_repeating,
     ("running", Ran): _on_run_ended,
     ("running", LeaseTick): _on_tick_while_running,
     ("running", Unopenable): _on_failure,

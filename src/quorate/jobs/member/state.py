@@ -176,6 +176,10 @@ class Running(msgspec.Struct, frozen=True):
     """Keys and commitments are correct, and the program has started."""
 
 
+class Repeating(msgspec.Struct, frozen=True):
+    """The program has crashed, and the repeats that find its bill go on beyond the job's time limit."""
+
+
 class Ran(msgspec.Struct, frozen=True):
     """The program has ended, and its sealed result and log are saved. `nonce` is 32 new random bytes. `final` is the
     attestation of the enclave, if it ran in one.
@@ -237,6 +241,7 @@ LeaseEvent: TypeAlias = (
     | Fetched
     | Lingering
     | Running
+    | Repeating
     | Ran
     | ProofMade
     | ProofFailed

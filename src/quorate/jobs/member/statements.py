@@ -30,10 +30,16 @@ def build_ack(state: LeaseState) -> Send:
     )
 
 
-def build_started(state: LeaseState) -> Send:
+def build_started(state: LeaseState, *, is_repeating: bool = False) -> Send:
     """Return the message that tells the requester's node that the program has started."""
     order = state.order
-    value = Started(network=order.network, agreement=order.agreement, round=order.round, member=order.member)
+    value = Started(
+        network=order.network,
+        agreement=order.agreement,
+        round=order.round,
+        member=order.member,
+        is_repeating=is_repeating,
+    )
     return Send(state.node, value, after_save=False)
 
 

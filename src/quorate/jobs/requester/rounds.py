@@ -118,7 +118,7 @@ def on_message(state: JobState, event: Received, now: Millis) -> JobStep:
     if isinstance(value, Ack):
         return _on_ack(state, slot, value, event, now)
     if isinstance(value, Started):
-        return _on_started(state, slot, now)
+        return _on_started(state, slot, value, now)
     if isinstance(value, Commit):
         return _on_commit(state, slot, value, event, now)
     return _on_reveal(state, slot, value, now)
@@ -143,14 +143,17 @@ def _on_ack(state: JobState, slot: Slot, ack: Ack, event: Received, now: Millis)
     return with_round(state, with_slot(state.current, msgspec.structs.replace(slot, ack=event.signed))), ()
 
 
-def _on_started(state: JobState, slot: Slot, now: Millis) -> JobStep:
+def _on_started(state: JobState, slot: Slot, started: Started, now: Millis) -> JobStep:
     """Record that the provider in `slot` has started the job's program. Its run timeout counts from now.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    if slot.started_ms:
+    if slot.started_ms and (slot.is_repeating or not started.is_repeating):
         return state, ()
-    state = with_round(state, with_slot(state.current, msgspec.structs.replace(slot, started_ms=now)))
+    slot = msgspec.structs.replace(slot, started_ms=slot.started_ms or now)
+    if started.is_repeating:
+        slot = msgspec.structs.replace(slot, is_repeating=True)
+    state = with_round(state, with_slot(state.current, slot))
     return state if state.begun else replace(state, begun=True), ()
 
 

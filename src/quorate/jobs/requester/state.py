@@ -58,7 +58,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     `came_back` is set once the member was offline and its timeouts have restarted. `reported` is set once the ledger
     was told that the member contradicted itself. An enclave last gave valid evidence at `vouched_ms`, and has left
     `unanswered` challenges since. A reveal that needs a proof is `unchecked` until its `statement` is proved, and stays
-    so if it is `refuted`.
+    so if it is `refuted`. A member that `is_repeating` a crashed run, to find its bill, gets more time.
     """
 
     member: NodeId
@@ -84,6 +84,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     unchecked: Opening | None = None
     refuted: bool = False
     statement: StarkStatement | None = None
+    is_repeating: bool | msgspec.UnsetType = msgspec.UNSET
 
     def last_heard(self, heard: Mapping[NodeId, Millis]) -> Millis:
         """Return the time of this provider's latest message.

@@ -105,17 +105,13 @@ def _compute_round_deadline(state: JobState) -> Millis:
         waiting.append(state.current.enough_ms)
     if waiting:
         return Millis(max(waiting) + state.value.core.timeouts.transfer_ms)
-    last = max((slot.started_ms for slot in live), default=state.stage_ms)
-    timeouts = state.value.core.timeouts
-    return Millis(last + timeouts.run_ms + _compute_repeat_ms(state) + timeouts.prove_ms + 2 * RUN_GRACE_MS)
+    last = max((slot.started_ms + _compute_repeat_ms(state, slot) for slot in live), default=state.stage_ms)
+    return Millis(last + state.value.core.timeouts.run_ms + state.value.core.timeouts.prove_ms + 2 * RUN_GRACE_MS)
 
 
-def _compute_repeat_ms(state: JobState) -> int:
-    """Return how long the job's providers may take to find the bill of a crash, beyond its time limit.
-
-    A provider ends any other run at that limit by itself, and reports the timeout at once.
-    """
-    if state.escrow is None:
+def _compute_repeat_ms(state: JobState, slot: Slot) -> int:
+    """Return how long the provider in `slot` may go on beyond the job's time limit, to find the bill of a crash."""
+    if not slot.is_repeating or state.escrow is None:
         return 0
     protocol = find_funding_protocol(state.escrow, state.offer if state.terms.channel else None)
     return compute_repeat_ms(state.value.core, protocol)
@@ -127,7 +123,7 @@ def compute_commit_deadline(state: JobState, slot: Slot) -> int:
     The time is in Unix milliseconds, and does not include the grace period.
     """
     core = state.value.core
-    run_ms = core.run_ms_most + _compute_repeat_ms(state)
+    run_ms = core.run_ms_most + _compute_repeat_ms(state, slot)
     return slot.started_ms + run_ms + core.timeouts.prove_ms + estimate_sealing_ms(core.limits.output_bytes)
 
 

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.market.pricing import billed_fuel, meter_of, prices_for, spend_at_most
-from quorate.market.unfinished_runs import NO_USE, fuel_per_ms_max, use_pay, within_others, within_time
+from quorate.market.unfinished_runs import NO_USE, fuel_per_ms_max, is_paid_by_use, use_pay, within_others, within_time
 from quorate.model.assignment import CancelAck
 from quorate.model.codec import decode
 from quorate.model.offer import Offer
 from quorate.model.run_use import RunUse
 from quorate.model.signed_statements import Signed
+from quorate.model.trap import FAILURES
 from quorate.model.units import Digest, NodeId
 
 
@@ -32,11 +33,32 @@ def estimate_cancelled_cost(state: JobState, offer_of: Callable[[Digest], Signed
     `offer_of` returns the signed offer with a given digest.
     """
     started = {ack.member for ack in _decode_cancel_acks(state) if ack.started}
+    reporting = {ack.member for ack in _decode_cancel_acks(state) if ack.use}
+    return _estimate_cost(state, started, reporting, offer_of)
+
+
+def estimate_failed_cost(state: JobState, offer_of: Callable[[Digest], Signed]) -> int:
+    """Return about what the ledger will pay, in micro-credits, for a job whose members have all revealed a failure,
+    such as a timeout. It is 0 for any other job.
+
+    `offer_of` returns the signed offer with a given digest.
+    """
+    slots = state.current.slots if state.rounds else ()
+    statuses = {slot.member: slot.opening.body.vote.status for slot in slots if slot.opening}
+    if not FAILURES.issuperset(statuses.values()):
+        return 0
+    reporting = statuses if is_paid_by_use(state.value.core) else ()
+    return _estimate_cost(state, statuses, reporting, offer_of)
+
+
+def _estimate_cost(
+    state: JobState, started: Collection[NodeId], reporting: Collection[NodeId], offer_of: Callable[[Digest], Signed]
+) -> int:
+    """Return the pay of the members that have `started` the job: by use for those `reporting` it, or else the fee."""
     if not started or state.roster is None:
         return 0
     core = state.value.core
     slots = [slot for slot in state.current.slots if slot.member in started]
-    reporting = {ack.member for ack in _decode_cancel_acks(state) if ack.use}
     reported: dict[NodeId, RunUse] = {
         slot.member: compute_reported_use(state, slot) for slot in slots if slot.member in reporting
     }

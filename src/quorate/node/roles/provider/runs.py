@@ -52,6 +52,7 @@ log = logging.getLogger("quorate.node")
 
 STARTED_AFTER_S = 0.1
 QUEUED_LOOK_S = 0.5
+REPEATING_NOTICE_S = 1.0
 DECRYPT_AT_ONCE_BYTES = MIB
 RECENT_BYTES_MAX = 192 * MIB
 RECENT_S = 30
@@ -280,9 +281,19 @@ class Runs:
             self._notify(key, lease.Running())
             if state.is_paid_by_use:
                 self._meters[key] = UseMeter(state.job.core, partial(self.arrays.glimpse, key), waited_until_s)
+            if state.bills_crashes_by_use:
+                limit_s = state.job.core.run_ms_most / 1000
+                self._start_notices[key] = loop.call_later(limit_s, self._notify_repeating, key)
         else:
             self._notify(key, lease.Lingering())
             self._start_notices[key] = loop.call_later(QUEUED_LOOK_S, self._notify_started, state, loop.time())
+
+    def _notify_repeating(self, key: bytes) -> None:
+        """Asks the requester's side for time, again and again because a message may get lost. The engine has ended
+        any other run at its time limit, so this one has crashed and is being repeated."""
+        self._notify(key, lease.Repeating())
+        loop = asyncio.get_running_loop()
+        self._start_notices[key] = loop.call_later(REPEATING_NOTICE_S, self._notify_repeating, key)
 
     async def _further(self, state: LeaseState, kind: ProgramKind) -> dict[str, bytes] | None:
         """The further blobs that this kind of program needs, None if one is missing."""

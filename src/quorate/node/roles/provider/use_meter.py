@@ -52,7 +52,9 @@ class UseMeter:
             self._next = None
 
     def measured(self, failed: Execution) -> Execution:
-        """The failure with what was seen of its run."""
+        """The failure with what was seen of its run, unless the engine has counted its fuel."""
+        if failed.status is RunStatus.NATIVE_STACK_OVERFLOW and 0 < failed.fuel_used < self._core.limits.fuel:
+            return replace(failed, cpu_ms=max(1, failed.cpu_ms))
         return replace(
             failed,
             fuel_used=min(self._fuel, self._core.fuel_most),

@@ -23,7 +23,7 @@ from quorate.jobs.quote import build_local_quote, list_purchase_modes
 from quorate.jobs.requester import lifecycle, local_jobs
 from quorate.jobs.requester.enclave_challenges import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped, note
-from quorate.jobs.requester.unfinished_cost import estimate_cancelled_cost
+from quorate.jobs.requester.unfinished_cost import estimate_cancelled_cost, estimate_failed_cost
 from quorate.market.placement import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
@@ -309,9 +309,10 @@ class JobHandler:
 
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
         view = views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
-        if state.stage == "settling" and state.ending == "cancelled":
+        if state.stage == "settling" and state.ending in ("cancelled", "failed", "timed_out"):
+            estimate = estimate_cancelled_cost if state.ending == "cancelled" else estimate_failed_cost
             with contextlib.suppress(NoNetwork):  # a restored node may lack the offers
-                due = estimate_cancelled_cost(state, self._requester.market.signed_offer)
+                due = estimate(state, self._requester.market.signed_offer)
                 view = msgspec.structs.replace(view, due_micro=due)
         return views.marked(self.juries.shown(view), self._requester.marks.of(state))
 

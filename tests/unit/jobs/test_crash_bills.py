@@ -1,0 +1,73 @@
+"""Which jobs are billed for what a crash used, and how long their node waits for that bill."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+from tests.support import job_town
+from tests.support.halted import CLOCKS, Halted, halted, member_of
+from tests.support.job_town import LIMITS, Town
+
+from quorate.execute.engine import REPEAT_TIME_FACTOR
+from quorate.jobs.member import lease
+from quorate.jobs.requester.timeouts import RUN_GRACE_MS, phase_deadline
+from quorate.market.crash_bills import extend_term_ms
+from quorate.market.matching import term_ms
+from quorate.model.assignment import Started
+from quorate.model.units import DAY_MS, HOUR_MS
+
+RUN = replace(LIMITS, run_ms=CLOCKS.run_ms)
+REPEAT_MS = REPEAT_TIME_FACTOR * RUN.run_ms
+
+
+def town_of(protocol: int) -> Town:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(job_town, "NEWEST", protocol)
+        return Town(providers=3)
+
+
+def announce_repeats(play: Halted) -> None:
+    for slot in play.state.current.slots:
+        play.hear(slot.member, Started(**play._place(slot.member, 1), is_repeating=True))
+
+
+@pytest.mark.parametrize(("protocol", "is_billed_by_use"), [(12, False), (13, True)])
+def test_the_protocol_of_the_escrow_decides_the_rule(protocol: int, is_billed_by_use: bool) -> None:
+    play = halted(town_of(protocol), "opening")
+    assert {member_of(play, place).bills_crashes_by_use for place in range(3)} == {is_billed_by_use}
+
+
+def test_a_member_tells_the_node_of_its_repeats() -> None:
+    state = replace(member_of(halted(town_of(13), "opening"), 0), stage="running")
+    _, (sent,) = lease.step(state, lease.Repeating(), state.since_ms)
+    assert sent.value.is_repeating
+
+
+@pytest.mark.parametrize(("protocol", "more_ms"), [(12, 0), (13, REPEAT_MS)])
+def test_the_node_waits_for_repeats_once_and_then_times_out(protocol: int, more_ms: int) -> None:
+    play = halted(town_of(protocol), "commit", limits=RUN)
+    start = play.town.now
+    play.wait(start + RUN.run_ms)
+    announce_repeats(play)
+    play.wait(start + RUN.run_ms + more_ms + RUN_GRACE_MS)
+    announce_repeats(play)
+    assert len(play.state.current.live) == 3
+    assert phase_deadline(play.state) == start + RUN.run_ms + more_ms + 2 * RUN_GRACE_MS
+    play.wait(phase_deadline(play.state))
+    assert play.state.error == "RunTimeout"
+
+
+@pytest.mark.parametrize(("protocol", "more_ms"), [(12, 0), (13, REPEAT_MS)])
+def test_the_escrow_stays_open_for_the_repeats(protocol: int, more_ms: int) -> None:
+    town = town_of(protocol)
+    start = town.now
+    terms = halted(town, "commit", limits=RUN).state.terms
+    assert terms.settle_by_ms == start + CLOCKS.match_ms + term_ms(CLOCKS, 1, town.genesis.windows) + more_ms
+
+
+def test_the_term_stays_within_the_days_that_a_bond_is_paid_for() -> None:
+    town = town_of(13)
+    clocks = replace(CLOCKS, run_ms=6 * HOUR_MS)
+    core = halted(town, "match", timeouts=clocks, limits=replace(LIMITS, run_ms=6 * HOUR_MS)).state.value.core
+    genesis = replace(town.genesis, term_ms_max=30 * DAY_MS)
+    assert 23 * HOUR_MS < extend_term_ms(7 * HOUR_MS, core, 13, 1, genesis) < DAY_MS - clocks.match_ms
