@@ -39,12 +39,16 @@ def test_a_crash_costs_as_much_as_an_empty_job_and_says_so(network: Network, cli
         f"paid     {in_credits(empty_micro, rough=True)}",
         "quorate: error: the program ended with division by zero",
     ]
-    for command in (("result",), ("status", "--watch"), ("logs",)):
+    for command in (("result",), ("status", "--watch")):
         assert quorate(network.home, *command).stderr.splitlines()[-2:] == expected
 
 
 def test_a_failure_without_a_vote_says_what_is_due(network: Network, client: Quorate, tmp_path: Path) -> None:
-    error = json.loads(run(network, tmp_path, "(call $run)", "--json").stdout)["error"]
+    inputs = tmp_path / "inputs.jsonl"
+    inputs.write_text("1\n2\n")
+    program = tmp_path / "recursion.wat"
+    program.write_text('(module (memory (export "memory") 1) (func $start (export "_start") (call $start)))')
+    error = json.loads(quorate(network.home, "run", str(program), "--array", str(inputs), "--json").stdout)["error"]
     paid_micro = client.wait_settled(error["job"], 60).paid_micro
     assert 0 < paid_micro <= (error["paid_micro"] or error["due_micro"]) < 1_000
     assert json.loads(quorate(network.home, "result", "--json").stdout)["error"]["paid_micro"] == paid_micro

@@ -165,13 +165,15 @@ def test_a_stack_overflow_reports_its_fuel_without_a_repeat() -> None:
 
 
 def test_straight_code_in_a_library_is_billed() -> None:
-    library = made(
-        f'(module (memory 1) (global $sum (mut i32) (i32.const 0)) (func (export "f") {STEP * 2_000} {DIVIDE}))'
-    )
-    program = made('(module (import "{0}" "f" (func $f)) (func (export "run") (call $f)))', library)
-    task = Task(id=b"t", module=program.module, digest=program.digest, limits=LIMITS)
-    ended = engine().run(engine().compile(program.module), task, {library.digest: engine().compile(library.module)})
-    assert 4 * 2_000 < ended.fuel_used <= 1 << 14
+    def bill(end: str) -> int:
+        work = f'(func (export "f") {STEP * 6_000} {end})'
+        library = made(f"(module (memory 1) (global $sum (mut i32) (i32.const 0)) {work})")
+        program = made('(module (import "{0}" "f" (func $f)) (func (export "run") (call $f)))', library)
+        task = Task(id=b"t", module=program.module, digest=program.digest, limits=LIMITS)
+        compiled = {library.digest: engine().compile(library.module)}
+        return engine().run(engine().compile(program.module), task, compiled).fuel_used
+
+    assert bill("unreachable") < bill(DIVIDE) < 4 * bill("unreachable")
 
 
 def test_a_contract_keeps_its_outcome_and_is_billed_for_its_use() -> None:

@@ -23,6 +23,7 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.execute.worker import ALARM_GRACE_S
 from quorate.model.dataset import BLOCK_BYTES
 from quorate.model.workspace import NO_WORKSPACE
+from quorate.privacy.claims import bucket
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
@@ -119,4 +120,5 @@ async def test_the_repeat_of_a_crash_reads_again_and_may_pass_the_time_limit(poo
     crashing = msgspec.structs.replace(crashing, module=module, digest=blob_digest(module))
     ran = await Arrays(pool, 1).run(crashing, limits.run_ms, slots=1)
     ends = [(end.status, end.fuel_used) for end in ran.ends or (ran,)]
-    assert ends == [("out_of_bounds", 1 << 21)] * max(1, elements)
+    once = await pool.run(task(in_blocks(0)))
+    assert ends == [("out_of_bounds", bucket(once.fuel_used, 1))] * max(1, elements)

@@ -8,13 +8,15 @@ from tests.support import job_town
 from tests.support.halted import CLOCKS, Halted, halted, member_of
 from tests.support.job_town import LIMITS, Town
 
-from quorate.execute.engine import REPEAT_TIME_FACTOR
+from quorate.execute.engine import REPEAT_TIME_FACTOR, Execution, Glimpse
 from quorate.jobs.member import lease
 from quorate.jobs.requester.timeouts import RUN_GRACE_MS, phase_deadline
 from quorate.market.crash_bills import extend_term_ms
 from quorate.market.matching import term_ms
 from quorate.model.assignment import Started
+from quorate.model.trap import RunStatus
 from quorate.model.units import DAY_MS, HOUR_MS
+from quorate.node.roles.provider.use_meter import UseMeter
 
 RUN = replace(LIMITS, run_ms=CLOCKS.run_ms)
 REPEAT_MS = REPEAT_TIME_FACTOR * RUN.run_ms
@@ -54,7 +56,7 @@ def test_the_node_waits_for_repeats_once_and_then_times_out(protocol: int, more_
     assert len(play.state.current.live) == 3
     assert phase_deadline(play.state) == start + RUN.run_ms + more_ms + 2 * RUN_GRACE_MS
     play.wait(phase_deadline(play.state))
-    assert play.state.error == "RunTimeout"
+    assert [slot.gone for slot in play.state.current.slots] == ["timed out waiting for its result"] * 3
 
 
 @pytest.mark.parametrize(("protocol", "more_ms"), [(12, 0), (13, REPEAT_MS)])
@@ -63,6 +65,15 @@ def test_the_escrow_stays_open_for_the_repeats(protocol: int, more_ms: int) -> N
     start = town.now
     terms = halted(town, "commit", limits=RUN).state.terms
     assert terms.settle_by_ms == start + CLOCKS.match_ms + term_ms(CLOCKS, 1, town.genesis.windows) + more_ms
+
+
+async def test_a_stack_overflow_is_paid_by_the_counted_fuel_and_not_by_an_estimate() -> None:
+    core = halted(town_of(13), "match").state.value.core
+    meter = UseMeter(core, lambda: Glimpse(cpu_ms=9, fuel=core.limits.fuel // 2), 0.0)
+    meter.stop()
+    counted = Execution(status=RunStatus.NATIVE_STACK_OVERFLOW, fuel_used=5_000)
+    assert meter.measured(counted).fuel_used == 5_000
+    assert meter.measured(replace(counted, fuel_used=core.limits.fuel)).fuel_used == core.limits.fuel // 2
 
 
 def test_the_term_stays_within_the_days_that_a_bond_is_paid_for() -> None:

@@ -69,6 +69,8 @@ async def follow(
             view = await _show_changes(client, job, shown, settled)
         if view is None or not view.ended:
             return await helping
+        if not view.has_result and not view.settled:
+            return await client.status(job)  # The stream of changes does not say what is due.
         return view
     except NoNetwork as error:
         error.fix = f"{error.fix}; the job keeps running: quorate status {render.short(job)}"
