@@ -84,7 +84,7 @@ def describe_price(error: errors.QuorateError) -> str:
         return ""
     if error.paid_micro is not None:
         return in_credits(error.paid_micro, rough=True)
-    due = f", but about {in_credits(error.due_micro, rough=True)} are due" if error.due_micro else ""
+    due = f", but up to about {in_credits(error.due_micro, rough=True)} are due" if error.due_micro else ""
     return f"not yet{due}; quorate status {short(error.failed_job)} shows the final price"
 
 
