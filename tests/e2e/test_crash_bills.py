@@ -56,7 +56,7 @@ def test_a_failure_without_a_vote_says_what_is_due(network: Network, client: Quo
 
 def test_a_late_crash_is_no_timeout(network: Network, client: Quorate, tmp_path: Path) -> None:
     """The loop ends just above a power of two, so that the run and its repeats take four times as long as the run."""
-    alone = ("--replication", "1", "--json")
+    alone = ("--proof", "trust", "--json")
     for power in range(32, 40):
         spin = SPIN.format((1 << power) // TURN_FUEL + 1_000)
         exact = run(network, tmp_path, f"{spin} unreachable", *alone)
