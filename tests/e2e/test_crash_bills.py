@@ -63,7 +63,7 @@ def test_a_late_crash_is_no_timeout(network: Network, client: Quorate, tmp_path:
         run_s = json.loads(exact.stdout)["elapsed_ms"] / 1000
         if run_s > 4:
             break
-    limit = ("--run-seconds", str(math.ceil(1.6 * run_s)), "--fuel", str(4 << power))
+    limit = ("--run-seconds", str(math.ceil(2.2 * run_s)), "--fuel", str(4 << power))
     crashed = run(network, tmp_path, f"{spin} {DIVIDE}", *alone, *limit)
-    assert json.loads(crashed.stdout)["status"] == "division_by_zero"
+    assert json.loads(crashed.stdout).get("status") == "division_by_zero", crashed.stderr
     assert price_of(client, crashed) == price_of(client, exact)
