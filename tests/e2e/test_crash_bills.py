@@ -59,9 +59,10 @@ def test_a_late_crash_is_no_timeout(network: Network, client: Quorate, tmp_path:
     alone = ("--proof", "trust", "--json")
     for power in range(32, 40):
         spin = SPIN.format((1 << power) // TURN_FUEL + 1_000)
-        exact = run(network, tmp_path, f"{spin} unreachable", *alone)
+        exact = run(network, tmp_path, f"{spin} unreachable", *alone, "--fuel", str(4 << power))
+        assert json.loads(exact.stdout)["status"] == "unreachable"
         run_s = json.loads(exact.stdout)["elapsed_ms"] / 1000
-        if run_s > 4:
+        if run_s > 3:
             break
     limit = ("--run-seconds", str(math.ceil(2.2 * run_s)), "--fuel", str(4 << power))
     crashed = run(network, tmp_path, f"{spin} {DIVIDE}", *alone, *limit)
