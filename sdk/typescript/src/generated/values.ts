@@ -4144,7 +4144,7 @@ export interface Roster {
 
 /**
  * One valid offer, operator and neighbourhood of its provider according to the ledger, and its weight in the draw,
- * which follows from load and reputation (`market.matching.weight`).
+ * which follows from load, reputation and price (`market.matching`).
  */
 export interface RosterEntry {
   readonly offer: Uint8Array;
@@ -4924,7 +4924,7 @@ export interface StarkStatement {
 
 /**
  * The member has fetched and checked everything, and the guest runs. This ends the transfer clock and starts the run
- * clock.
+ * clock. With `is_repeating`, the member is past the time limit, because it repeats a crashed run to find its bill.
  */
 export interface Started {
   readonly type: "started";
@@ -4932,6 +4932,7 @@ export interface Started {
   readonly agreement: Uint8Array;
   readonly round: bigint;
   readonly member: Uint8Array;
+  readonly is_repeating?: boolean;
 }
 
 /**
@@ -6117,7 +6118,7 @@ export interface JobList {
  * disputed job. refuted_by: The id of the jury's job that refuted this result, or empty. refuted: The providers whose
  * result a jury refuted. jurors: The size of that jury. is_upheld: For the job of a jury, whether it upheld the
  * disputed result. phase: The name in release 0.1.0 for `doing`. outvoted: The operators whose result differed from
- * the accepted one. due_micro: For a cancelled job that is not settled yet, what it will cost according to its
+ * the accepted one. due_micro: For a job without a result that is not settled yet, what it will cost according to its
  * providers. kind: The kind of the program, such as `wasm`. entry: The entry point of the program. contract: The id of
  * the contract that the job calls, or empty. seals_program: Whether the compiled program or the model is encrypted.
  */
