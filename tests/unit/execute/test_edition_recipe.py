@@ -68,5 +68,8 @@ def digest_commands(program, lock):
     for one in (plain, large, msgspec.structs.replace(large, keeps_files_on_disk=True)):
         command = script_command(one, ())
         files = {path: content for path, content in command.system_files.items() if path != SHIM}
-        facts.append([files, *(getattr(command, name) for name in FIELDS)])
+        values = {name: getattr(command, name) for name in FIELDS}
+        values["limits"] = msgspec.structs.asdict(command.limits)
+        del values["limits"]["bills_crashes_by_use"]  # only the WebAssembly engine reads it
+        facts.append([files, *values.values()])
     return hashlib.sha256(msgspec.msgpack.encode(facts)).hexdigest()[:16]
