@@ -10,6 +10,7 @@ import pytest
 from tests.world.computers import Computer
 from tests.world.guests import PROGRAM
 from tests.world.tenants import restart
+from tests.world.test_absent_members import KEEPER
 from tests.world.test_goodbyes import state_of, until
 from tests.world.test_retention import blobs, later, live, rows
 from tests.world.world import CLOCKS_MS, LIMITS, World, play
@@ -22,6 +23,7 @@ from quorate.model.units import Digest, NodeId
 from quorate.node.blob_fetcher import RANGE_BYTES
 from quorate.node.roles.provider.blob_access import HAS_READERS, name_loan
 from quorate.node.roles.provider.blob_readers import READER
+from quorate.node.roles.provider.role import Provider
 from quorate.ports import Row
 
 pytestmark = pytest.mark.slow
@@ -265,3 +267,39 @@ def test_a_node_with_both_roles_keeps_the_files_of_its_own_users() -> None:
             assert "node1" not in await list_readers(world, digest, "node0")
 
     play(story, providers=1, nodes=2, both=1)
+
+
+def test_a_call_that_never_ran_publishes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The outsider's contract names another's blob as its program. It cancels the call without telling the members."""
+
+    async def story(world: World) -> None:
+        async def stall(peer: NodeId, digest: Digest, offset: int, size: int) -> None:
+            await asyncio.sleep(1_000)
+
+        client, outsider = world.customers[1], world.nodes[1]
+        head = await client.contract(await client.deploy(KEEPER))
+        (record,) = world.money.state.contracts.values()
+        program = record.deployment.contract.program
+        world.nodes[0].role.inline_blobs.send_along = outsider.role.inline_blobs.send_along = lambda *arguments: None
+        await run(world, draft(await outsider.node.ports.blobs.get(program), 0, 1, 2, 3))
+        outsider.node.ports.transport._blobs = stall
+        job = await world.submit(Job.builder().call(head, "keep").timeouts(**CLOCKS_MS).build(), 1)
+        await asyncio.sleep(2)
+        await client.cancel(job)
+        await client.wait_settled(job)
+        outsider.node.send(world.computers["p00"].node_id, outsider.role.jobs.get(bytes.fromhex(job)).settlement)
+        await asyncio.sleep(3)
+        assert await list_readers(world, program) == {"node0"}
+
+    monkeypatch.setattr(Provider, "_ordered_to_stop", lambda *arguments: None)
+    play(story, providers=4, nodes=2)
+
+
+def test_the_input_of_a_job_that_a_channel_pays_is_not_open_to_disputes() -> None:
+    async def story(world: World) -> None:
+        await world.customers[0].channels.open(world.computers["p00"].node_id.hex(), 5_000_000)
+        job = await run(world, draft(LARGE, 0, is_disputable=True))
+        assert state_of(world, job).terms.channel
+        assert await list_readers(world, blob_digest(LARGE)) == {"node0"}
+
+    play(story, providers=4, nodes=2)

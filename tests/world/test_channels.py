@@ -516,3 +516,17 @@ def test_a_network_cut_in_two_for_ten_minutes_loses_and_doubles_no_payment(apart
 
     count = sample(8, large=20)
     play(story, providers=1, longest_s=3_000)
+
+
+@pytest.mark.parametrize("protocol", [12, 13])
+def test_the_protocol_in_force_decides_what_a_crash_costs_in_a_channel(protocol: int) -> None:
+    async def story(world: World) -> None:
+        provider = world.computers["p00"]
+        await world.customers[0].channels.open(provider.node_id.hex(), 5_000_000)
+        job = await world.submit(world.draft(b"abc", "trust"))
+        await world.result(job)
+        lease = provider.role.leases.get(world.nodes[0].role.jobs.get(bytes.fromhex(job)).agreement_id)
+        assert lease.terms.channel
+        assert lease.bills_crashes_by_use == (protocol == 13)
+
+    play(story, providers=1, protocol=protocol)

@@ -10,7 +10,6 @@ from quorate.model.agreement import Agreement
 from quorate.model.codec import V, decode
 from quorate.model.job import Job
 from quorate.model.network import Checkpoint
-from quorate.model.offer import Offer
 from quorate.model.settlement import Settlement
 from quorate.model.signed_statements import Proven
 from quorate.model.units import KIB
@@ -56,9 +55,9 @@ settlement_of = create_cached_decoder(Settlement)
 _checkpoint_of = create_cached_decoder(Checkpoint)
 
 
-def find_funding_protocol(escrow: Proven, channel_offer: Offer | None) -> int:
-    """Return the protocol of the block that opened a job's escrow, or that of the offer which its channel pays.
+def find_funding_protocol(escrow: Proven) -> int:
+    """Return the protocol of the block that opened a job's escrow, or the channel that pays it.
 
     It is the same for every member of the job, also if the network is upgraded while the job runs.
     """
-    return (channel_offer or _checkpoint_of(escrow.checkpoints[0].body)).protocol
+    return _checkpoint_of(escrow.checkpoints[0].body).protocol

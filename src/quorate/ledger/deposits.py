@@ -14,7 +14,7 @@ from msgspec.structs import replace as changed
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.rate_limits import WAIVED_KIB, consume_quota, count_remaining
 from quorate.ledger.reputation import withdraw_unbacked_offers
-from quorate.ledger.stakes import start_unbonding
+from quorate.ledger.stakes import confiscate_stake, start_unbonding
 from quorate.ledger.state import Deposit, Escrow, State, replace, with_account, with_escrow
 from quorate.ledger.status_codes import Status, refuse_if
 from quorate.model.settlement import Settlement
@@ -55,7 +55,7 @@ def charge_fee(state: State, escrow: Escrow, key: NodeId, load_kib: int, why: st
     return _collect(state, escrow, key, compute_fee_micro(state, load_kib), why)[0]
 
 
-def charge_early_force(state: State, escrow: Escrow, member: NodeId) -> State:
+def hold_early_force_deposit(state: State, escrow: Escrow, member: NodeId) -> State:
     """Hold a deposit that `member` will lose, if it forces a round before the requester can have stalled. `escrow` is
     from before its transaction.
     """
@@ -94,7 +94,7 @@ def hold_part_deposit(state: State, part: PostResultPart, member: NodeId) -> Sta
     return _hold(state, part.agreement, deposit, load_kib)
 
 
-def charge_false_report(state: State, escrow: Escrow, load_kib: int) -> State:
+def bill_false_report(state: State, escrow: Escrow, load_kib: int) -> State:
     """Charge the requester for the check of a valid proof that its side has reported as false.
 
     An open escrow pays when it closes, so a report needs no free money. A node usually has none of its own.
@@ -122,14 +122,15 @@ def settle_deposits(state: State, escrow: Escrow, settlement: Settlement) -> Sta
     early = next((deposit.account for deposit in deposits if deposit.is_early), None)
     for deposit in deposits:
         owed = compute_fee_micro(state, _count_needed_kib(escrow, settlement, deposit))
-        lost = max(0, deposit.held_micro - owed)
+        posted_micro = compute_fee_micro(state, deposit.posted_kib)  # the deposit may have fallen short of it
+        lost = max(0, posted_micro - owed)
         if early is not None:  # the other members had to follow it
             state, taken = _collect(state, escrow, early, owed, "lost deposit")
             owed -= taken
         state, taken = _collect(state, escrow, escrow.agreement.requester, min(owed, spare_micro), "ledger fee")
         spare_micro -= taken
         state, unpaid = _waive(state, escrow, deposit.account, owed - taken)
-        state, _ = _collect(state, escrow, deposit.account, min(deposit.held_micro, lost + unpaid), "lost deposit")
+        state, _ = _collect(state, escrow, deposit.account, min(posted_micro, lost + unpaid), "lost deposit")
     return state
 
 
@@ -193,10 +194,11 @@ def _release(state: State, deposit: Deposit) -> State:
 
 
 def _collect(state: State, escrow: Escrow, key: NodeId, most_micro: int, why: str) -> tuple[State, int]:
-    """Burn up to `most_micro` of the balance and the stake of account `key`. Return the new state and the amount."""
-    from_balance, from_stake = _split_debit(state, key, most_micro)
+    """Burn up to `most_micro` of the balance and then the stake of account `key`, also if that is being withdrawn.
+    Return the new state and the amount."""
+    from_balance = min(most_micro, state.accounts[key].balance_micro)
+    state, from_stake = confiscate_stake(_add_funds(state, key, -from_balance, 0), key, most_micro - from_balance)
     taken = from_balance + from_stake
-    state = _add_funds(state, key, -from_balance, -from_stake)
     state = replace(state, council=changed(state.council, burnt_micro=state.council.burnt_micro + taken))
     state = record_movement(state, key, build_movement(state, -taken, why, job=escrow.agreement.job))
     return withdraw_unbacked_offers(state, key) if from_stake else state, taken

@@ -33,7 +33,7 @@ from quorate.ledger.ballots import (
     merge_ballots,
     shorten_id,
 )
-from quorate.ledger.deposits import charge_early_force, count_kib, hold_deposit, hold_part_deposit
+from quorate.ledger.deposits import count_kib, hold_deposit, hold_early_force_deposit, hold_part_deposit
 from quorate.ledger.escrow_close import may_continue, require_open_escrow
 from quorate.ledger.result_parts import add_result_part, find_undelivered_results
 from quorate.ledger.rule import Done, Incoming
@@ -81,7 +81,7 @@ def force_round(state: State, call: Incoming[ForceRound]) -> Done:
         time_ms=Millis(call.block.time_ms),
     )
     state = with_escrow(state, msgspec.structs.replace(escrow, pending=pending))
-    return Done(charge_early_force(state, escrow, call.signer), (event,))
+    return Done(hold_early_force_deposit(state, escrow, call.signer), (event,))
 
 
 def _compute_commit_deadline(state: State, escrow: Escrow, ballots: Ballots, call: Incoming[ForceRound]) -> int:

@@ -13,7 +13,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.ledger.ballots import gather_ballots, shorten_id
-from quorate.ledger.deposits import FLAT_KIB, charge_false_report, charge_fee, count_kib, hold_deposit, require_funds
+from quorate.ledger.deposits import FLAT_KIB, bill_false_report, charge_fee, count_kib, hold_deposit, require_funds
 from quorate.ledger.rate_limits import ACCUSATIONS, OWN_PROOFS, consume_quota
 from quorate.ledger.reputation import update_scores
 from quorate.ledger.rule import Done, Incoming
@@ -79,7 +79,7 @@ def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
     state = with_escrow(state, msgspec.structs.replace(escrow, terms=terms))
     if is_own:
         return Done(hold_deposit(state, value.agreement, member, load_kib))
-    return Done(charge_false_report(state, escrow, load_kib))
+    return Done(bill_false_report(state, escrow, load_kib))
 
 
 def _require_at_stake(escrow: Escrow, commitment: Digest) -> None:

@@ -10,8 +10,9 @@ from tests.support.job_town import LIMITS, Town
 
 from quorate.execute.engine import REPEAT_TIME_FACTOR, Execution, Glimpse
 from quorate.jobs.member import lease
+from quorate.jobs.member.forced_rounds import compute_patience_end
 from quorate.jobs.requester.timeouts import RUN_GRACE_MS, phase_deadline
-from quorate.market.crash_bills import extend_term_ms
+from quorate.market.crash_bills import bills_crashes_by_use, extend_term_ms
 from quorate.market.matching import term_ms
 from quorate.model.assignment import Started
 from quorate.model.trap import RunStatus
@@ -82,3 +83,19 @@ def test_the_term_stays_within_the_days_that_a_bond_is_paid_for() -> None:
     core = halted(town, "match", timeouts=clocks, limits=replace(LIMITS, run_ms=6 * HOUR_MS)).state.value.core
     genesis = replace(town.genesis, term_ms_max=30 * DAY_MS)
     assert 23 * HOUR_MS < extend_term_ms(7 * HOUR_MS, core, 13, 1, genesis) < DAY_MS - clocks.match_ms
+
+
+def test_a_padded_job_repeats_nothing() -> None:
+    core = halted(town_of(13), "match").state.value.core
+    assert bills_crashes_by_use(core, 13)
+    assert not bills_crashes_by_use(
+        replace(core, privacy_level="private", result_key=b"key", ownership_key=b"key", privacy=("padded",)), 13
+    )
+
+
+@pytest.mark.parametrize(("protocol", "more_ms"), [(12, 0), (13, REPEAT_MS)])
+def test_a_member_whose_run_has_crashed_waits_for_the_repeats_of_the_others(protocol: int, more_ms: int) -> None:
+    state = replace(member_of(halted(town_of(protocol), "opening", limits=RUN), 0), stage="committed")
+    vote = replace(state.body.vote, status=RunStatus.DIVISION_BY_ZERO)
+    crashed = replace(state, body=replace(state.body, vote=vote))
+    assert compute_patience_end(crashed) - compute_patience_end(state) == more_ms

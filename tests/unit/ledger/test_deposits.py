@@ -15,6 +15,7 @@ from quorate.ledger import deposits, state
 from quorate.ledger.invariants import check
 from quorate.ledger.rate_limits import RESULT_PARTS, WAIVED_KIB, consume_quota
 from quorate.ledger.snapshot import pack_snapshot, unpack_snapshot
+from quorate.ledger.stakes import start_unbonding
 from quorate.model.money import WHY
 from quorate.model.transaction import RESULT_PART_BYTES, CloseForced, Equivocation, PostResultPart, Remove
 from quorate.model.units import KIB, MIB, NodeId
@@ -314,3 +315,23 @@ def test_a_false_report_is_paid_from_the_escrow_or_else_from_the_balance() -> No
     assert movements(world, world.requester.node_id)["false report"] == -world.state.council.burnt_micro < -10
     assert world.stake(late.first) == STAKE
     check(world.state)
+
+
+@pytest.mark.parametrize("is_withdrawing", [False, True])
+def test_an_early_forcer_pays_also_from_stake_that_it_withdraws(is_withdrawing: bool) -> None:
+    job = Job(200 * KIB, members=3)
+    set_funds(job.world, job.first, 0, STAKE)
+    job.world.state = start_unbonding(job.world.state, job.first, STAKE if is_withdrawing else 0)
+    job.force(after_ms=1)
+    job.close()
+    assert job.wealth(job.first) == STAKE + PRICE - deposits.FLAT_KIB - 3 * 200
+    assert job.cost == 3 * PRICE
+
+
+def test_a_deposit_leaves_the_sureties_of_other_jobs() -> None:
+    job = Job(2 * MIB)
+    set_funds(job.world, job.first, 0, STAKE)
+    surety = state.Surety(amount_micro=STAKE - 100, until_ms=job.world.now + 10**9)
+    job.world.state = state.with_account(job.world.state, job.first, sureties=(surety,))
+    job.force()
+    assert job.upload() == "balance_too_low"

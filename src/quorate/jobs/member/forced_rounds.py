@@ -69,7 +69,7 @@ def compute_patience_end(state: LeaseState) -> Millis:
     terms = state.terms
     wait = FORCE_AFTER_MS
     if state.stage == "committed":
-        wait += timeouts.until_commit_ms
+        wait += timeouts.until_commit_ms + state.repeat_ms
     elif state.stage == "opened":
         left = terms.rounds - state.order.round
         wait += timeouts.verify_ms + left * (timeouts.until_commit_ms + timeouts.verify_ms)

@@ -11,7 +11,7 @@ from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
 from quorate.crypto.digests import body_digest
 from quorate.jobs.decoded_bodies import agreement_of, create_cached_decoder, find_funding_protocol, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.market.crash_bills import bills_crashes_by_use
+from quorate.market.crash_bills import bills_crashes_by_use, compute_repeat_ms
 from quorate.market.unfinished_runs import is_paid_by_use
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.assignment import Assignment, Brief
@@ -24,6 +24,7 @@ from quorate.model.ledger_events import WindowsOpened
 from quorate.model.protocols import rules_among
 from quorate.model.run_use import RunUse
 from quorate.model.signed_statements import Proven, Signed
+from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.methods import method_of
 
@@ -103,18 +104,22 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the provider is paid for the resources that the run used, even without a result. Use it only after
         the assignment was checked.
         """
-        return rules_among([self._protocol]).pays_unfinished_runs and is_paid_by_use(self.job.core)
+        brief = self.context
+        offer = brief.offer if self.terms.channel else None
+        protocol = offer.protocol if offer else find_funding_protocol(brief.escrow)
+        return rules_among([protocol]).pays_unfinished_runs and is_paid_by_use(self.job.core)
 
     @property
     def bills_crashes_by_use(self) -> bool:
         """Whether a crashed run is billed for the fuel that it used. Use it only after the assignment was checked."""
-        return bills_crashes_by_use(self.job.core, self._protocol)
+        return bills_crashes_by_use(self.job.core, find_funding_protocol(self.context.escrow))
 
     @property
-    def _protocol(self) -> int:
-        """The protocol under which the job was funded."""
-        brief = self.context
-        return find_funding_protocol(brief.escrow, brief.offer if self.terms.channel else None)
+    def repeat_ms(self) -> int:
+        """How much longer than the job's time limit the other members may need, if this provider's run has failed."""
+        if self.body is None or self.body.vote.status == RunStatus.SUCCESS:
+            return 0
+        return compute_repeat_ms(self.job.core, find_funding_protocol(self.context.escrow))
 
     @property
     def number(self) -> int:

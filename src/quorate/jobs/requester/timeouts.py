@@ -113,8 +113,7 @@ def _compute_repeat_ms(state: JobState, slot: Slot) -> int:
     """Return how long the provider in `slot` may go on beyond the job's time limit, to find the bill of a crash."""
     if not slot.is_repeating or state.escrow is None:
         return 0
-    protocol = find_funding_protocol(state.escrow, state.offer if state.terms.channel else None)
-    return compute_repeat_ms(state.value.core, protocol)
+    return compute_repeat_ms(state.value.core, find_funding_protocol(state.escrow))
 
 
 def compute_commit_deadline(state: JobState, slot: Slot) -> int:

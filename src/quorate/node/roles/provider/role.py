@@ -507,9 +507,14 @@ class Provider(Role):
 
     # The ledger
 
+    def _list_plugins_for(self, state: lease.LeaseState) -> Sequence[ProviderPlugin]:
+        """Return the plugins that hear of a job's end. They keep and publish its blobs, and only a run shows that the
+        requester had those."""
+        return self._plugins if state.runs else ()
+
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if answer.status == "unknown_agreement" and (state := self.leases.live.get(key)):
-            for plugin in self._plugins:
+            for plugin in self._list_plugins_for(state):
                 plugin.missed_settlement(state.job, key)
         if answer.status != "ok" and not (isinstance(transaction, Expire) and answer.status == "too_early"):
             log.info("ledger on %s: %s %s", key.hex()[:8], answer.status, answer.detail)
@@ -528,7 +533,7 @@ class Provider(Role):
                 if settlement.accepted:
                     self.pulses.paid(state)
                 self.leases.step(settlement.agreement, lease.Settled(settlement, proven), turn)
-                for plugin in self._plugins:
+                for plugin in self._list_plugins_for(state):
                     plugin.settled(state.job, settlement)
         elif kind is WindowsOpened:
             opened = decode(event, WindowsOpened)
