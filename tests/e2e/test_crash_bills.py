@@ -52,6 +52,7 @@ def test_a_failure_without_a_vote_says_what_is_due(network: Network, client: Quo
     paid_micro = client.wait_settled(error["job"], 60).paid_micro
     assert 0 < paid_micro <= (error["paid_micro"] or error["due_micro"]) < 1_000
     assert json.loads(quorate(network.home, "result", "--json").stdout)["error"]["paid_micro"] == paid_micro
+    assert "ran out of stack" in quorate(network.home, "result").stderr
 
 
 def test_a_late_crash_is_no_timeout(network: Network, client: Quorate, tmp_path: Path) -> None:

@@ -69,7 +69,7 @@ WHY = {
     "false proof": "your proof was invalid",
     "proof check": "for the ledger's check of your invalid proof",
     "false report": "for the ledger's check of a valid proof that you reported",
-    "ledger fee": "for results or proofs that had to go through the ledger",
+    "ledger fee": "the fee for a result or proof that had to go through the ledger",
     "lost deposit": "for a forced round, result or proof that the requester did not have to pay for",
     "withheld": "you did not reveal the result that you had committed to",
     "equivocated": "you signed two statements that contradict each other",

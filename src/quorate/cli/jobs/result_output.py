@@ -22,7 +22,7 @@ from quorate.cli.jobs.result_download import save_with_progress
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
-from quorate.client.formatting.run_endings import bad_end, stopped, with_price
+from quorate.client.formatting.run_endings import bad_end, out_of_stack, stopped, with_price
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
@@ -109,6 +109,8 @@ async def write_result(
     try:
         found = await client.result(view.job)
     except errors.JobError as fault:
+        if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
+            raise with_price(out_of_stack(), view) from None
         if view.ended and not view.has_result:
             with_price(fault, view)
         raise
