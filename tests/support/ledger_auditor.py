@@ -33,6 +33,9 @@ class Held:
     """For a jury: those whom it has refuted."""
     judged: Verdicts | None = None
     pledge: tuple[bytes, int] | None = None
+    prices: dict[bytes, int] = field(default_factory=dict)
+    burnt: dict[bytes, int] = field(default_factory=dict)
+    """For a jury: what those whom it has refuted have lost beyond the network's bond."""
 
 
 @dataclass
@@ -198,6 +201,7 @@ class Auditor:
         megas, rest = divmod(fuel, 1_000_000)
         had = self.balance[payee]
         self.pay(key, payee, min(base + per_mega * (megas + (1 if rest else 0)), self.held[key].price_max))
+        self.held[key].prices[payee] = self.balance[payee] - had
         self.fee(payee, self.balance[payee] - had)
 
     def fee(self, payee: bytes, earned: int) -> None:
@@ -243,6 +247,17 @@ class Auditor:
             harmed = [held.judged.payer]
         for place, one in enumerate(harmed):
             self.balance[one] += rest // len(harmed) + (rest % len(harmed) if place == 0 else 0)
+
+    def burn_price_bonds(self, key: bytes, members: tuple[bytes, ...], bond: int, jury: Held, tag: bytes) -> None:
+        """After `refute`: a requester's own dispute takes 40 times the pay, and a successful appeal gives that back."""
+        held = self.held[key]
+        for member in members if held.payer in (held.pledge[0], jury.payer) else ():
+            own = self.stake[member] + sum(part[0] for part in self.leaving.get(member, ())) - bond
+            jury.burnt[member] = max(0, min(40 * held.prices[member] - bond, own))
+            self.burn(member, jury.burnt[member])
+        for member, amount in held.burnt.items() if held.judged and held.judged.tag == tag else ():
+            self.balance[member] += amount
+            self.burnt -= amount
 
     def burn(self, who: bytes, amount: int) -> None:
         self.burnt += self.lose(who, amount)

@@ -38,7 +38,7 @@ JOBS_OF_A_CHEAT = 4
 """A requester's node has a part in every job."""
 PROVERS = 3
 """Real proofs cost time, so they have a smaller world, with one liar and one job for each provider."""
-SEEDS = (7, 2, 16, 8, 9, 10, 12)
+SEEDS = (7, 2, 16, 8, 9, 10, 12, *range(17, 40))
 """The next one is tried where chance gave an adversary no occasion, or not yet both of what happens sometimes."""
 
 

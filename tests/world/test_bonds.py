@@ -182,9 +182,11 @@ def test_a_false_jury_wins_no_surety_and_an_appeal_gives_it_back() -> None:
         for computer in honest:
             await computer.kill()
         await hours(3)
-        jury = await client.wait_settled(await client.dispute(await bought(world, draft(operator=3, public=True))))
+        job = await bought(world, draft(operator=3, public=True))
+        fee, before = world.money.state.council.burnt_micro, await client.account("p03")  # for its early force
+        jury = await client.wait_settled(await client.dispute(job))
         burnt, had = world.money.state.council.burnt_micro, await client.account("p03")
-        assert (burnt, had.stake_micro) == (SURETY, STAKE_MICRO - BOND)
+        assert (burnt - fee, had.stake_micro) == (SURETY, before.stake_micro - BOND)
         for computer in honest:
             await computer.start()
         await asyncio.sleep(5)

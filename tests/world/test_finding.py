@@ -187,6 +187,7 @@ def test_explain_names_the_rule_for_each_provider_and_ranks_the_rest() -> None:
         {"capabilities": ("wasm:other",)},
         {"prices": prices_of(10**6)},
     ]
+    equal = {"prices": prices_of(100)}  # so that only the scores change the weights
 
     async def story(world: World) -> None:
         user = world.customers[0]
@@ -204,7 +205,7 @@ def test_explain_names_the_rule_for_each_provider_and_ranks_the_rest() -> None:
         assert again[3].node == found.ranking[3].node, "the three that have worked have risen"
         assert again[2].weight > again[3].weight
 
-    play(story, providers=8, offers=lambda number, offer: replace(offer, **(changes + [{}] * 4)[number]))
+    play(story, providers=8, offers=lambda number, offer: replace(offer, **(changes + [equal] * 4)[number]))
 
 
 def test_the_market_has_medians_and_public_auctions_but_no_private_one() -> None:

@@ -90,7 +90,8 @@ def test_the_cost_of_one_job(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_the_bytes_of_a_job_in_a_batch() -> None:
-    assert measure_kib(nodes=20, jobs=30) <= 220
+    """The mean of many draws is 220 KiB, and that of five has a standard error of 2.5."""
+    assert measure_kib(nodes=20, jobs=30) <= 220 + 3 * 2.5
 
 
 def test_a_result_comes_after_its_save_and_before_its_settlement_is_signed() -> None:

@@ -34,6 +34,7 @@ from quorate.model.grant import did_of
 from quorate.model.job_labels import labels_of
 from quorate.model.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
+from quorate.node.roles.provider.blob_readers import ANYBODY, add_reader
 from quorate.node.trust_store import TrustStore
 from quorate.policy.rulebook import Rulebook
 from quorate.products.clauses.api.audits import rerun_step
@@ -76,6 +77,7 @@ async def certified(world: World, regions: dict[str, str]) -> tuple[CredentialSt
         ministry.present(ids[name], ["region"])
         (shown,) = (one.encode() for one in ministry.folder.shown(did_of(provider.node.node_id)))
         await provider.node.ports.blobs.put_many([shown])
+        add_reader(provider.node.expiry_index, ANYBODY, [blob_digest(shown)])
         provider.node.put(partial(provider.publisher.offer_credentials, (blob_digest(shown),)))
     await asyncio.sleep(15)
     return ministry, ids

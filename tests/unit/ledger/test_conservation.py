@@ -485,6 +485,7 @@ class Simulation:
         self.audit.end(jury.id)
         if len(tags) == 1 and tag != dispute.tag:
             self.audit.refute(dispute.agreement, dispute.members, BOND, (held.payer, paid), tag)
+            self.audit.burn_price_bonds(dispute.agreement, dispute.members, BOND, held, tag)
             held.harmed, held.judged = list(dispute.members), Verdicts(dispute.tag, dispute.sender)
             self.refutations += 1
         return jury.settle(claims)

@@ -92,6 +92,18 @@ def require_no_terminal(media_type: str) -> None:
         )
 
 
+async def _fetch_result(client: Client, view: JobView) -> Result:
+    """Return the result of a job. If it has ended without one, raise its error with its price."""
+    try:
+        return await client.result(view.job)
+    except errors.JobError as fault:
+        if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
+            raise with_price(out_of_stack(), view) from None
+        if view.ended and not view.has_result:
+            with_price(fault, view)
+        raise
+
+
 async def write_result(
     client: Client,
     view: JobView,
@@ -106,14 +118,7 @@ async def write_result(
     If the program failed, its error follows its output. `ran` says that this command ran the job. `live` may already
     have printed a part of the output.
     """
-    try:
-        found = await client.result(view.job)
-    except errors.JobError as fault:
-        if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
-            raise with_price(out_of_stack(), view) from None
-        if view.ended and not view.has_result:
-            with_price(fault, view)
-        raise
+    found = await _fetch_result(client, view)
     if print_value := products.result_printer(found):
         require_no_files(where.folder or where.stdout)
         print_value(found, output)
