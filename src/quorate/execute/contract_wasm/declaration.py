@@ -62,7 +62,7 @@ def interface_of(module: bytes) -> Interface:
         functions=declared.functions,
     )
     for item in outline.imports:
-        _check_import(item)
+        check_import(item)
     if START in sections_of(module):
         raise MalformedModule(
             "a contract must not have a start function",
@@ -85,7 +85,7 @@ def _declaration(module: bytes) -> Declaration:
             "declares its functions and limits",
             field="module",
             limit="exactly one",
-            fix=FIX,
+            fix=FIX if sections else "run quorate contract build on the module, and use the file that it writes",
         )
     try:
         return decode(sections[0].contents, Declaration)
@@ -94,14 +94,20 @@ def _declaration(module: bytes) -> Declaration:
         raise BadContract(fault.message, field=field, limit=fault.limit, fix=FIX) from None
 
 
-def _check_import(item: Import) -> None:
+def check_import(item: Import) -> None:
+    """Raises ForbiddenImport or MalformedModule unless the import is one of the host's functions."""
     known = abi.IMPORTS.get(item.name) if item.module == abi.MODULE else None
     if known is None:
+        fix = "define it in the contract, or remove the code that uses it"
+        if item.module.startswith("wasi"):
+            fix = "compile without WASI: rustc --target wasm32-unknown-unknown, or clang --target=wasm32 -nostdlib"
+        elif item.name in abi.IMPORTS:
+            fix = 'declare it with #[link(wasm_import_module = "mehr")] in Rust, or import_module("mehr") in C'
         raise ForbiddenImport(
             f"a contract may not import {item.module[:80]}.{item.name[:80]}",
             field="module",
             limit=", ".join(abi.IMPORTS),
-            fix="build the contract without it",
+            fix=fix,
         )
     if item.signature != known.signature:
         raise MalformedModule(
@@ -120,7 +126,7 @@ def _check_memory(outline: Outline, most: int) -> None:
             f"the module's initial memory has {held} bytes, which is more than the contract declares",
             field="max_memory_bytes",
             limit=f"{most} bytes, as declared",
-            fix="declare at least as much memory as the module has",
+            fix=f"build the contract with --limit memory={held} or more",
         )
 
 
@@ -149,7 +155,7 @@ def _arguments_at(module: bytes, outline: Outline, declared: Declaration) -> int
         raise MissingEntry(
             "the module has no memory area for arguments of type bytes",
             field="module",
-            fix=f"export the address of the area as `{abi.ARGUMENTS}`",
+            fix=f"export an array as `{abi.ARGUMENTS}`, aligned to {abi.ALIGNMENT} bytes",
         )
     return at or 0
 
@@ -165,6 +171,6 @@ def _place(module: bytes, outline: Outline, name: str, size: int) -> int | None:
             f"the contract's memory area {name} is at {at}, which is misaligned or outside the initial memory",
             field="module",
             limit=limit,
-            fix=FIX,
+            fix=f"give it an alignment of {abi.ALIGNMENT} bytes in the source, and declare no more than its size",
         )
     return at

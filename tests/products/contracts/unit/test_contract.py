@@ -132,14 +132,17 @@ def test_one_source_is_built_as_webassembly_too(run: Cli, tmp_path: Path) -> Non
     assert not (tmp_path / "naming.mhb").exists()
 
 
-def test_a_webassembly_contract_is_not_run_outside_of_a_worker(run: Cli, tmp_path: Path) -> None:
+def test_a_webassembly_contract_runs_like_its_source(run: Cli, tmp_path: Path) -> None:
     module = tmp_path / "naming.wasm"
     source = str(ROOT / "contracts" / "naming" / "naming.py")
     assert run("contract", "build", source, "--wasm", "--out", str(module)).code == 0
-    for words in (("run", str(module), "resolve", "--arg", "name=maryam"), ("disasm", str(module))):
-        done = run("contract", *words)
-        assert done.code == 45
-        assert "quorate contract deploy" in done.err
+    words = ("register", "--arg", "name=maryam", "--arg", "target=node", "--arg", "epochs=9", "--epoch", "4", "--json")
+    first, second = (json.loads(run("contract", "run", file, *words).out) for file in (source, str(module)))
+    assert first["changes"]
+    assert first | {"cycles": 0, "pc": 0} == second | {"cycles": 0, "pc": 0}
+    done = run("contract", "disasm", str(module))
+    assert done.code == 45
+    assert "reads only bytecode" in done.err
 
 
 def test_what_webassembly_has_no_import_for_is_refused_with_its_line(run: Cli, tmp_path: Path) -> None:

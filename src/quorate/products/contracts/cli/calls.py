@@ -15,14 +15,17 @@ from quorate.cli.options.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
 from quorate.cli.options.job_options import CLOCKS
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.foreground import with_client
-from quorate.client.drafting.contract_calls import check_born_with, function_named
+from quorate.client.drafting.contract_calls import called, check_born_with, function_named
 from quorate.client.formatting.units import PARTS, odds, readable
 from quorate.errors import InvalidField
 from quorate.execute.contract_declaration import contract_of
+from quorate.execute.contracts.outcomes import world_of
 from quorate.language import abort_texts
+from quorate.language.host import Call
 from quorate.language.state import EMPTY_STATE
+from quorate.model.contract import ID_BYTES
 from quorate.model.demands import Proof, ProofMethod
-from quorate.products.contracts.cli.inputs import arguments_of, read_file, read_program
+from quorate.products.contracts.cli.inputs import NO_ONE, arguments_of, read_file, read_program
 from quorate.products.contracts.cli.outcomes import as_data, exit_code, show
 from quorate.verify.methods import method_of
 
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
     from quorate.model.contract import FunctionSignature
+    from quorate.model.contract_call import CallOutcome
     from quorate.model.transaction import ContractHead
     from quorate.model.views import Risk
 
@@ -90,7 +94,7 @@ def deploy(
     Parameters
     ----------
     file
-        The binary, as `quorate contract build` writes it, or its source.
+        The contract, as `quorate contract build` writes it, or its source in Python or assembly.
     state
         A file with the contract's initial state, as `quorate contract run --state` writes it. It must be the state that
         the contract declares (default: empty).
@@ -171,7 +175,7 @@ def call(
     function
         An exported function.
     """
-    accounts = tuple(_account(text) for text in options.account)
+    accounts = tuple(_account(text, "account") for text in options.account)
 
     async def work(client: Client) -> int:
         head = await client.contract(contract, *accounts)
@@ -198,6 +202,32 @@ def call(
     return with_client(work)
 
 
+def try_deployed(contract: str, function: str, options: CallOptions, sender: str) -> tuple[CallOutcome, bytes]:
+    """Run a call on this machine with what the ledger would give it now. Return its outcome, and the program."""
+    from quorate.products.contracts.client.trial import run_in_worker
+
+    accounts = tuple(_account(text, "account") for text in options.account)
+
+    async def work(client: Client) -> tuple[CallOutcome, bytes]:
+        answer = await client.contract(contract, *accounts)
+        assert answer.head is not None
+        declared = answer.head.deployment.contract
+        arguments = arguments_of(function_named(declared.functions, function), options.arg)
+        drafted = called(answer, function, arguments, options.deposit, options.cycles)
+        program = await client.api.get(declared.program)
+        caller = client.parties.requester[:ID_BYTES] if sender == NO_ONE else _account(sender, "sender")
+        world = world_of(drafted.call, caller, await client.api.get(answer.head.state))
+        outcome = await run_in_worker(program, declared, Call(function, arguments, drafted.limits.fuel), world)
+        for payee in sorted({transfer.to for transfer in outcome.transfers}):
+            if all(known.account != payee for known in (await client.contract(contract, payee)).balances):
+                message = f"the ledger would refuse the call, because it pays 0x{payee.hex()}, which is no account"
+                raise errors.TransferRefused(message, field="function", fix="pay an account that exists")
+        render.note(f"tried as 0x{caller.hex()} on version {answer.head.version}; nothing was committed or paid")
+        return outcome, program
+
+    return with_client(work)
+
+
 async def _reason(client: Client, head: ContractHead, code: int) -> str:
     if head.head is None or not abort_texts.may_have_text(code):
         return ""
@@ -220,7 +250,7 @@ def _draft(head: ContractHead, function: str, options: CallOptions) -> Draft:
     return builder.build()
 
 
-def _account(text: str) -> bytes:
+def _account(text: str, field: str) -> bytes:
     try:
         account = bytes.fromhex(text.removeprefix("0x"))
     except ValueError:
@@ -228,7 +258,7 @@ def _account(text: str) -> bytes:
     if len(account) != 16:
         raise InvalidField(
             f"{text[:80]!r} is not an account id",
-            field="account",
+            field=field,
             limit="16 bytes, hexadecimal",
             fix="pass an id such as 0x" + "0f" * 16,
         )

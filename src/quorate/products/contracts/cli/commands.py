@@ -1,11 +1,13 @@
 """`quorate contract`: contracts of the contract machine. The commands in this file work on this machine and send
 nothing. Those that need a network are in `calls.py`.
 
-Contracts run here on the reference interpreter. It decides what a contract does and what it costs.
+Bytecode runs here on the reference interpreter, which decides what a contract does and what it costs. WebAssembly runs
+in a jailed worker, and so does a deployed contract, which `run` fetches from the network.
 """
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Annotated
 
@@ -14,18 +16,27 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import epilogue
-from quorate.cli.terminal import render
-from quorate.errors import InvalidField
-from quorate.execute.contract_declaration import contract_of
-from quorate.execute.contracts.outcomes import outcome_value
+from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.terminal import foreground, render
+from quorate.client.drafting.contract_calls import function_named
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.execute.contract_declaration import WASM_MAGIC, contract_of
+from quorate.execute.contract_wasm.abi import SECTION
+from quorate.execute.contract_wasm.section import is_wasm_contract
+from quorate.execute.contracts.outcomes import balances_of, outcome_value, world_of
 from quorate.language import abort_texts, reference
 from quorate.language.assembler import assemble as assembled
 from quorate.language.compiler.program import compile_contract
 from quorate.language.disassembler import disassemble
-from quorate.language.host import Call
+from quorate.language.host import DEPOSIT_ID, Call, Context
+from quorate.language.state import ContractState
+from quorate.model.contract import Contract
+from quorate.model.contract_call import CallOutcome, ContractCall
+from quorate.model.units import Digest, MicroCredits
 from quorate.products.contracts.cli import calls, inputs
 from quorate.products.contracts.cli.outcomes import as_data, exit_code, show
+
+BUILT_SUFFIX = ".contract.wasm"
 
 app = App(
     name="contract",
@@ -83,16 +94,18 @@ def assemble(
     return _keep(assembled(inputs.read_text(source)), source, out, output)
 
 
-def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions) -> int:
+def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions, suffix: str = "") -> int:
     """Checks the contract as every engine will, writes it, and says its address."""
     from quorate.execute.kinds import kind_of
 
     contract = contract_of(program)
-    path = out or source.with_suffix(kind_of(contract.called()).suffix)
-    if path == source:
+    path = out or source.with_suffix(suffix or kind_of(contract.called()).suffix)
+    if path.is_file() and path.samefile(source):
         raise InvalidField(
             "the output file would overwrite the source file", field="out", fix="pass another file to --out"
         )
+    if suffix and path.is_file() and (old := inputs.read_file(path, "out")) and SECTION.encode() not in old:
+        raise InvalidField(f"{path} exists and is not a contract", field="out", fix="pass another file to --out")
     inputs.write_file(path, program)
     address = contract.program.hex()
     if output.json:
@@ -109,10 +122,17 @@ def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions)
     help_epilogue=epilogue(
         "quorate contract build naming.py\n"
         "quorate contract build naming.py --wasm\n"
-        "quorate contract build naming.py --out build/naming.mhb",
+        "quorate contract build naming.py --out build/naming.mhb\n"
+        "quorate contract build fines.wasm\n"
+        "quorate contract build fines.wasm --function 'due(days: u32) -> i64'",
         errors.UnreadableFile,
         errors.InvalidField,
         errors.CompileError,
+        errors.BadContract,
+        errors.MalformedModule,
+        errors.ForbiddenImport,
+        errors.MissingEntry,
+        errors.ContradictoryOptions,
         errors.TooLarge,
     )
 )
@@ -120,26 +140,54 @@ def build(
     source: Annotated[Path, Parameter(show_default=False)],
     *,
     wasm: bool = False,
+    function: tuple[str, ...] = (),
+    limit: tuple[str, ...] = (),
     out: Annotated[Path | None, Parameter(show_default=False)] = None,
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Compile a contract written in the Python subset of docs/spec/contract-python.md.
+    """Build a contract from Python, or from a WebAssembly module that rustc or clang has written.
 
     Parameters
     ----------
     source
-        The contract. If a line is outside the subset, the error names it and says what to write instead.
+        A module, or a source in the Python subset of docs/spec/contract-python.md.
     wasm
         Build a WebAssembly contract (docs/spec/contract-wasm.md) instead of a binary. It does the same, but its cycles
         differ.
+    function
+        A function of the module that anyone may call, as 'NAME(PARAMETER: TYPE, ...) -> TYPE'. Repeat it for each one.
+        The types are i8 to i64, u8 to u64, bool and bytes (default: all exports, with signed parameters p0, p1, ...).
+    limit
+        A limit of the module as NAME=NUMBER: cycles (default: 10^8), or the bytes of memory (16 MiB), of state (64 KiB)
+        or of arguments (0). Repeatable.
     out
-        The file to write (default: beside the source, with the suffix .mhb or .wasm).
+        The file to write (default: beside the source, with the suffix .mhb or .wasm, or .contract.wasm for a module).
     """
+    data = inputs.read_file(source, "source")
+    if data.startswith(WASM_MAGIC):
+        if is_wasm_contract(data):
+            raise InvalidField(f"{source} is a contract already", field="source", fix="run or deploy it as it is")
+        return _keep(_build_module(data, function, limit), source, out, output, BUILT_SUFFIX)
+    if function or limit:
+        fix = "pass a module, or use @export and limits() in Python"
+        raise ContradictoryOptions("--function and --limit apply only to a WebAssembly module", field="source", fix=fix)
+    text = inputs.read_text(source)
     if wasm:
         from quorate.execute.contract_wasm.from_bytecode.module import build as built
 
-        return _keep(built(inputs.read_text(source), source.name), source, out, output)
-    return _keep(compile_contract(inputs.read_text(source), source.name).binary, source, out, output)
+        return _keep(built(text, source.name), source, out, output, "" if out else ".wasm")
+    return _keep(compile_contract(text, source.name).binary, source, out, output)
+
+
+def _build_module(module: bytes, functions: tuple[str, ...] = (), limits: tuple[str, ...] = ()) -> bytes:
+    """Return the contract for a module, and tell the user which functions it has."""
+    from quorate.execute.contract_wasm.from_module import build_contract
+
+    program, signatures = build_contract(module, functions, inputs.parse_limits(limits))
+    render.note(f"anyone may call {'; '.join(map(str, signatures))}")
+    if not functions:
+        render.note("a module has no parameter names or unsigned types; contract build --function declares them")
+    return program
 
 
 @app.command(
@@ -169,12 +217,19 @@ def disasm(file: Annotated[Path, Parameter(show_default=False)], *, output: Outp
 @app.command(
     help_epilogue=epilogue(
         "quorate contract run counter.mhb add --arg amount=5\n"
-        "quorate contract run counter.mhb add --arg amount=5 --state counter.state",
+        "quorate contract run counter.mhb add --arg amount=5 --state counter.state\n"
+        "quorate contract run fines.contract.wasm due --arg days=3\n"
+        "quorate contract run $CONTRACT add --arg amount=5",
         errors.UnreadableFile,
         errors.BadContract,
         errors.UnknownFunction,
         errors.WrongArguments,
         errors.InvalidField,
+        errors.ContradictoryOptions,
+        errors.UnknownContract,
+        errors.StateUnresolved,
+        errors.TransferRefused,
+        *WORLD,
         done="the function returned",
         others="51 the contract trapped or aborted, or needed a balance that was not given",
     )
@@ -186,6 +241,7 @@ def run(
     arg: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)] = (),
     state: Annotated[Path | None, Parameter(show_default=False)] = None,
     sender: str = inputs.NO_ONE,
+    account: tuple[str, ...] = (),
     self_id: Annotated[str, Parameter(name="--self", show_default=False)] = "",
     balance: Annotated[int | None, Parameter(show_default=False)] = None,
     deposit: int = 0,
@@ -195,10 +251,12 @@ def run(
 ) -> int:
     """Call one function of a contract on this machine, and print its results, its changes and its exact cycles.
 
+    A deployed contract runs on its current state, balance and epoch. Nothing is committed or paid.
+
     Parameters
     ----------
     file
-        The binary, or its source.
+        The contract, its source or module, or the id of a deployed contract.
     function
         An exported function.
     arg
@@ -207,32 +265,95 @@ def run(
         The file that keeps the contract's state between calls; it is created if missing. Without this option,
         the state starts empty and changes are only shown.
     sender
-        The caller's id: 16 bytes, hexadecimal after 0x.
+        The caller's id: 16 bytes, hexadecimal after 0x. For a deployed contract, zeros stand for your own id.
+    account
+        An account whose balance a deployed contract may read: 16 bytes, hexadecimal after 0x. Repeatable.
     self_id
         The contract's own id: the first 16 bytes of its id on a ledger (default: of its address).
     balance
-        The contract's balance, including the deposit of this call, in micro-credits. Without it, a contract that reads
-        its balance stops.
+        The contract's balance, including the deposit of this call, in micro-credits. Without it, bytecode that reads
+        its balance stops, and WebAssembly has the balance 0.
     deposit
         The amount that the caller deposits, in micro-credits. It is also the balance, unless you pass --balance.
     epoch
-        The ledger epoch that the contract sees.
+        The ledger epoch that the contract sees. A deployed contract sees the current one.
     cycles
         The maximum number of cycles. The contract's own limit also applies.
     """
+    if re.fullmatch("[0-9a-f]{64}", str(file)) and not file.exists():
+        for name, is_given in (("state", state), ("self", self_id), ("balance", balance is not None), ("epoch", epoch)):
+            if is_given:
+                message = f"--{name} cannot be used with a deployed contract, which has its own on the ledger"
+                raise ContradictoryOptions(message, field=name, fix="omit the option, or pass the contract's file")
+        options = calls.CallOptions(arg=arg, account=account, deposit=deposit, cycles=cycles)
+        outcome, program = calls.try_deployed(str(file), function, options, sender)
+        return _report(outcome, program, "pass the account with --account", "", output)
+    if account:
+        fix = "omit the option, or pass the contract's id"
+        raise ContradictoryOptions("--account applies only to a deployed contract", field="account", fix=fix)
     program, lines = inputs.read_program(file)
-    contract = inputs.verified(program, file)
     before = inputs.read_state(state)
-    context = inputs.context_of(contract, self_id, sender, epoch, inputs.balance_with(deposit, balance))
-    call = Call(function, inputs.local_arguments(contract, function, arg), cycles)
-    outcome = reference.run(contract, call, before, context.with_deposit(deposit))
+    balance = inputs.balance_with(deposit, balance)
+    if program.startswith(WASM_MAGIC):
+        program = _as_contract(program, file)
+        declared = contract_of(program)
+        context = inputs.context_of(declared.program, self_id, sender, epoch, balance or 0)
+        if balance is None and b"mehr_transfer" in program:
+            render.note("the contract has no money to pay out; --balance gives it some")
+        call = Call(function, inputs.arguments_of(function_named(declared.functions, function), arg), cycles)
+        outcome = _run_module(program, declared, call, before, context, deposit)
+        advice = "only a deployed contract can read other accounts"
+    else:
+        contract = inputs.verified(program, file)
+        context = inputs.context_of(contract.address, self_id, sender, epoch, balance)
+        call = Call(function, inputs.local_arguments(contract, function, arg), cycles)
+        outcome = outcome_value(reference.run(contract, call, before, context.with_deposit(deposit)), before)
+        advice = "pass it with --balance"
     if outcome.status == "ok" and state is not None and outcome.changes:
-        inputs.write_file(state, before.updated(outcome.changes).encode())
-    value = outcome_value(outcome, before)
+        inputs.write_file(state, before.updated((change.key, change.value) for change in outcome.changes).encode())
+    place = lines.get(outcome.pc)
+    return _report(outcome, program, advice, f"{place.file}:{place.line}" if place else "", output)
+
+
+def _report(outcome: CallOutcome, program: bytes, advice: str, line: str, output: OutputOptions) -> int:
     reason = abort_texts.text_of(program, outcome.code)
     if output.json:
-        render.say_json(as_data(value, reason))
+        render.say_json(as_data(outcome, reason))
     else:
-        place = lines.get(outcome.pc)
-        show(value, "pass it with --balance", reason, f"{place.file}:{place.line}" if place else "")
-    return exit_code(value)
+        show(outcome, advice, reason, line)
+    return exit_code(outcome)
+
+
+def _as_contract(module: bytes, file: Path) -> bytes:
+    """Return the module if it is a contract, and otherwise what `build` makes of it without options."""
+    if is_wasm_contract(module):
+        return module
+    built = file.with_suffix(BUILT_SUFFIX)
+    program = _build_module(module)
+    # The user may have declared other types, and would then get another result than from the contract.
+    if built.is_file() and inputs.read_file(built) != program:
+        message = f"{built} was built with options, or from another module than {file}"
+        raise InvalidField(message, field="file", fix=f"pass {built}; build it again first if the module has changed")
+    return program
+
+
+def _run_module(
+    program: bytes, contract: Contract, call: Call, state: ContractState, context: Context, deposit: int
+) -> CallOutcome:
+    from quorate.products.contracts.client.trial import run_in_worker
+
+    balances = dict(context.balances)
+    if DEPOSIT_ID not in program:  # a node shows the deposit by the same rule
+        balances.pop(DEPOSIT_ID, None)
+    head = ContractCall(
+        contract=Digest(context.self_id.ljust(32, b"\0")),
+        state=Digest(state.key),
+        version=0,
+        epoch=context.epoch,
+        engine="",
+        deposit_micro=MicroCredits(deposit),
+        balances=balances_of(balances),
+    )
+    return foreground.run(
+        lambda: run_in_worker(program, contract, call, world_of(head, context.sender, state.encode()))
+    )

@@ -105,7 +105,8 @@ def cost(
         _say_all(contract, tariffs, output)
         return error_codes.OK
     call = Call(function, local_arguments(contract, function, arg))
-    outcome = reference.run(contract, call, read_state(state), context_of(contract, self_id, sender, epoch, balance))
+    context = context_of(contract.address, self_id, sender, epoch, balance)
+    outcome = reference.run(contract, call, read_state(state), context)
     _say_call(function, outcome, contract.binary.max_cycles, tariffs, output)
     return error_codes.OK if outcome.status == "ok" else error_codes.TABLE[errors.JobFailed].exit_code
 

@@ -56,13 +56,13 @@ def load_contract(file: Path) -> VerifiedContract:
 
 
 def verified(program: bytes, file: Path) -> VerifiedContract:
-    """Raises BadContract, also for a WebAssembly contract: those run only in the jailed workers of nodes."""
+    """Raises BadContract, also for WebAssembly."""
     if program.startswith(WASM_MAGIC):
         raise BadContract(
-            f"{file} is a WebAssembly contract, which runs only on the nodes of a network",
+            f"{file} is WebAssembly, and this command reads only bytecode",
             field="file",
             limit="a bytecode contract",
-            fix=f"run quorate contract deploy {file}, then quorate contract call; or build it without --wasm",
+            fix=f"pass a source in Python, or see the cycles of a call with quorate contract run {file}",
         )
     return load(program)
 
@@ -84,6 +84,18 @@ def bytes_of(text: str) -> bytes:
     return bytes.fromhex(text[2:]) if _HEX.fullmatch(text) else text.encode()
 
 
+def parse_limits(given: tuple[str, ...]) -> dict[str, int]:
+    """Return the values of options of the form NAME=NUMBER, by name."""
+    limits = {}
+    for one in given:
+        name, _, value = one.partition("=")
+        if name in limits or not _NUMBER.fullmatch(value):
+            fix = "pass each limit once, such as --limit state=1000000"
+            raise InvalidField(f"{one[:80]!r} is not NAME=NUMBER, or repeats a name", field="limit", fix=fix)
+        limits[name] = int(value)
+    return limits
+
+
 def balance_with(deposit: int, balance: int | None) -> int | None:
     """The contract's balance, which includes the deposit. None if neither is given."""
     if not deposit:
@@ -98,10 +110,10 @@ def balance_with(deposit: int, balance: int | None) -> int | None:
     return total
 
 
-def context_of(contract: VerifiedContract, self_id: str, sender: str, epoch: int, balance: int | None) -> Context:
+def context_of(address: bytes, self_id: str, sender: str, epoch: int, balance: int | None) -> Context:
     """Everything that the call may know. If `self_id` is empty, the contract's id is the beginning of its address. If
     `balance` is None, a contract that asks for its balance stops."""
-    own = bytes_of(self_id) if self_id else contract.address[:16]
+    own = bytes_of(self_id) if self_id else address[:16]
     return Context.of(own, bytes_of(sender), epoch, {} if balance is None else {own: balance}).with_deposit(0)
 
 
