@@ -100,7 +100,7 @@ def check_import(item: Import) -> None:
     if known is None:
         fix = "define it in the contract, or remove the code that uses it"
         if item.module.startswith("wasi"):
-            fix = "compile without WASI: rustc --target wasm32-unknown-unknown, or clang --target=wasm32 -nostdlib"
+            fix = "use rustc --target wasm32-unknown-unknown; in C, remove main and calls such as printf and exit"
         elif item.name in abi.IMPORTS:
             fix = 'declare it with #[link(wasm_import_module = "mehr")] in Rust, or import_module("mehr") in C'
         raise ForbiddenImport(

@@ -150,6 +150,9 @@ def _build_declaration(signatures: list[Signature], limits: Mapping[str, int]) -
     chosen = {name: limits.get(name, default) for name, (default, _) in LIMITS.items()}
     functions = []
     for signature in signatures:
+        if not NAME.fullmatch(signature.name):
+            message = f"{signature.name[:80]!r} is not a valid name for a function of a contract"
+            raise InvalidField(message, field="function", limit="32 letters, digits and _", fix="rename the export")
         if len(signature.parameters) > PARAMETERS_MAX:
             message = f"the function {signature.name} has too many parameters"
             raise TooLarge(message, field="function", limit=str(PARAMETERS_MAX), fix="pass several values as bytes")

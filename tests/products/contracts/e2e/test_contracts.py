@@ -234,6 +234,9 @@ def test_a_state_that_nobody_has_is_unresolved_and_not_empty(network: Network, c
     with pytest.raises(StateUnresolved) as refused:
         later.contract(naming)
     assert (refused.value.field, error_codes.exit_code(refused.value)) == ("state", 71)
+    words = [sys.executable, "-m", "quorate", "contract", "run", naming, "resolve", "--arg", "name=hidden"]
+    tried = subprocess.run(words, env=os.environ | {"QUORATE_HOME": str(network.home)}, capture_output=True, text=True)
+    assert (tried.returncode, tried.stdout, "no reachable node has the state" in tried.stderr) == (71, "", True)
     name, data = found.popitem()
     each(network, [name], lambda shelf: shelf.give(written.state, data))
     assert call(network.client(), naming, "resolve", b"hidden").emitted == b"node"

@@ -104,6 +104,7 @@ def test_damaged_modules_and_signatures_raise_only_user_errors() -> None:
         (module_of(BYTES), ("--function", "f(x: bytes)"), "--limit arguments=N"),
         (module_of(SAME), ("--function", "same(x: i64) -> i32"), "(i32) -> (i32)"),
         (module_of(SAME), ("--function", "same(x: f32)"), "not a valid signature"),
+        (module_of(SAME), ("--function", "f" * 33 + "()"), "rename the export"),
         (module_of(SAME), ("--limit", "fuel=1"), "cycles up to"),
         (module_of(SAME), ("--limit", "state"), "NAME=NUMBER"),
     ],
