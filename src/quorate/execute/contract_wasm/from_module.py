@@ -69,8 +69,12 @@ def build_contract(
             with signed integers and the parameter names p0, p1 and so on.
         limits: Values for `cycles`, and for `memory`, `state` and `arguments` in bytes.
     """
-    # This drops the custom sections, whose debug information is most of what rustc writes.
-    parts = {number: module[start:end] for number, (start, end) in sections.sections_of(module).items()}
+    try:
+        # This drops the custom sections, whose debug information is most of what rustc writes.
+        parts = {number: module[start:end] for number, (start, end) in sections.sections_of(module).items()}
+    except MalformedModule as fault:
+        fault.fix = "compile it again, or copy it again if it was cut short"
+        raise
     outline = _validate(_join(parts))
     for item in outline.imports:
         check_import(item)

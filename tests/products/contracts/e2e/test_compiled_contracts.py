@@ -17,6 +17,7 @@ from tests.support.repository import ROOT
 from tests.support.terminal import Cli, cli_for
 
 from quorate import Quorate
+from quorate.language.host import Call
 
 pytestmark = pytest.mark.slow
 
@@ -87,6 +88,7 @@ def test_deployed_bytecode_is_tried_on_its_current_state(run: Cli, client: Quora
     contract = run("contract", "deploy", str(EXAMPLES / "counter.py")).out.strip()
     words = ("add", "--arg", "amount=5")
     assert [try_and_call(run, client, contract, *words)["results"] for _ in range(2)] == [[5], [10]]
+    assert client.try_call(client.contract(contract), Call("add", (1,))).results == (11,)
     for option in ("--state", "--self", "--balance", "--epoch"):
         assert f"{option} cannot be used" in run("contract", "run", contract, *words, option, "1").err
     assert "has no contract" in run("contract", "run", "ab" * 32, *words).err

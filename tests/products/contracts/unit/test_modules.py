@@ -96,6 +96,7 @@ def test_damaged_modules_and_signatures_raise_only_user_errors() -> None:
         (module_of('(import "wasi_snapshot_preview1" "sched_yield" (func))' + SAME), (), "wasm32-unknown-unknown"),
         (module_of('(import "env" "mehr_epoch" (func (result i64)))' + SAME), (), "wasm_import_module"),
         (module_of(SAME + FLOAT), (), "leave it out"),
+        (module_of(SAME)[:-2], (), "cut short"),
         (module_of(""), (), "no_mangle"),
         (module_of(SAME + "(func atomic.fence)"), (), "threads"),
         (module_of(SAME + f'(data "{"x" * (4 << 20)}")'), (), "for size"),
@@ -116,6 +117,12 @@ def test_a_refusal_names_its_fix(run: Cli, module: bytes, options: tuple[str, ..
     assert done.code != 0
     assert said in done.err
     assert not Path("m.contract.wasm").exists()
+
+
+def test_a_source_in_rust_gets_the_command_that_compiles_it(run: Cli) -> None:
+    Path("m.rs").write_text("// a contract")
+    for words in (("build", "m.rs"), ("run", "m.rs", "same"), ("deploy", "m.rs")):
+        assert "cdylib -O m.rs -o m.wasm" in run("contract", *words).err
 
 
 def test_more_memory_needs_the_full_tier(run: Cli) -> None:

@@ -15,11 +15,10 @@ from quorate.cli.options.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
 from quorate.cli.options.job_options import CLOCKS
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.foreground import with_client
-from quorate.client.drafting.contract_calls import called, check_born_with, function_named
+from quorate.client.drafting.contract_calls import check_born_with, function_named
 from quorate.client.formatting.units import PARTS, odds, readable
 from quorate.errors import InvalidField
 from quorate.execute.contract_declaration import contract_of
-from quorate.execute.contracts.outcomes import world_of
 from quorate.language import abort_texts
 from quorate.language.host import Call
 from quorate.language.state import EMPTY_STATE
@@ -204,8 +203,6 @@ def call(
 
 def try_deployed(contract: str, function: str, options: CallOptions, sender: str) -> tuple[CallOutcome, bytes]:
     """Run a call on this machine with what the ledger would give it now. Return its outcome, and the program."""
-    from quorate.products.contracts.client.trial import run_in_worker
-
     accounts = tuple(_account(text, "account") for text in options.account)
 
     async def work(client: Client) -> tuple[CallOutcome, bytes]:
@@ -213,17 +210,11 @@ def try_deployed(contract: str, function: str, options: CallOptions, sender: str
         assert answer.head is not None
         declared = answer.head.deployment.contract
         arguments = arguments_of(function_named(declared.functions, function), options.arg)
-        drafted = called(answer, function, arguments, options.deposit, options.cycles)
-        program = await client.api.get(declared.program)
         caller = client.parties.requester[:ID_BYTES] if sender == NO_ONE else _account(sender, "sender")
-        world = world_of(drafted.call, caller, await client.api.get(answer.head.state))
-        outcome = await run_in_worker(program, declared, Call(function, arguments, drafted.limits.fuel), world)
-        for payee in sorted({transfer.to for transfer in outcome.transfers}):
-            if all(known.account != payee for known in (await client.contract(contract, payee)).balances):
-                message = f"the ledger would refuse the call, because it pays 0x{payee.hex()}, which is no account"
-                raise errors.TransferRefused(message, field="function", fix="pay an account that exists")
+        asked = Call(function, arguments, options.cycles)
+        outcome = await client.try_call(answer, asked, sender=caller, deposit_micro=options.deposit)
         render.note(f"tried as 0x{caller.hex()} on version {answer.head.version}; nothing was committed or paid")
-        return outcome, program
+        return outcome, await client.api.get(declared.program)
 
     return with_client(work)
 

@@ -17,22 +17,19 @@ from quorate import errors
 from quorate.api import error_codes
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
-from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal import render
 from quorate.client.drafting.contract_calls import function_named
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.contract_declaration import WASM_MAGIC, contract_of
 from quorate.execute.contract_wasm.abi import SECTION
 from quorate.execute.contract_wasm.section import is_wasm_contract
-from quorate.execute.contracts.outcomes import balances_of, outcome_value, world_of
+from quorate.execute.contracts.outcomes import outcome_value
 from quorate.language import abort_texts, reference
 from quorate.language.assembler import assemble as assembled
 from quorate.language.compiler.program import compile_contract
 from quorate.language.disassembler import disassemble
-from quorate.language.host import DEPOSIT_ID, Call, Context
-from quorate.language.state import ContractState
-from quorate.model.contract import Contract
-from quorate.model.contract_call import CallOutcome, ContractCall
-from quorate.model.units import Digest, MicroCredits
+from quorate.language.host import Call
+from quorate.model.contract_call import CallOutcome
 from quorate.products.contracts.cli import calls, inputs
 from quorate.products.contracts.cli.outcomes import as_data, exit_code, show
 
@@ -164,6 +161,7 @@ def build(
         The file to write (default: beside the source, with the suffix .mhb or .wasm, or .contract.wasm for a module).
     """
     data = inputs.read_file(source, "source")
+    inputs.require_compiled(source, data)
     if data.startswith(WASM_MAGIC):
         if is_wasm_contract(data):
             raise InvalidField(f"{source} is a contract already", field="source", fix="run or deploy it as it is")
@@ -295,13 +293,15 @@ def run(
     before = inputs.read_state(state)
     balance = inputs.balance_with(deposit, balance)
     if program.startswith(WASM_MAGIC):
+        from quorate.products.contracts.client.trial import run_contract
+
         program = _as_contract(program, file)
         declared = contract_of(program)
-        context = inputs.context_of(declared.program, self_id, sender, epoch, balance or 0)
+        context = inputs.context_of(declared.program, self_id, sender, epoch, balance)
         if balance is None and b"mehr_transfer" in program:
             render.note("the contract has no money to pay out; --balance gives it some")
         call = Call(function, inputs.arguments_of(function_named(declared.functions, function), arg), cycles)
-        outcome = _run_module(program, declared, call, before, context, deposit)
+        outcome = run_contract(program, call, before, context.with_deposit(deposit))
         advice = "only a deployed contract can read other accounts"
     else:
         contract = inputs.verified(program, file)
@@ -335,25 +335,3 @@ def _as_contract(module: bytes, file: Path) -> bytes:
         message = f"{built} was built with options, or from another module than {file}"
         raise InvalidField(message, field="file", fix=f"pass {built}; build it again first if the module has changed")
     return program
-
-
-def _run_module(
-    program: bytes, contract: Contract, call: Call, state: ContractState, context: Context, deposit: int
-) -> CallOutcome:
-    from quorate.products.contracts.client.trial import run_in_worker
-
-    balances = dict(context.balances)
-    if DEPOSIT_ID not in program:  # a node shows the deposit by the same rule
-        balances.pop(DEPOSIT_ID, None)
-    head = ContractCall(
-        contract=Digest(context.self_id.ljust(32, b"\0")),
-        state=Digest(state.key),
-        version=0,
-        epoch=context.epoch,
-        engine="",
-        deposit_micro=MicroCredits(deposit),
-        balances=balances_of(balances),
-    )
-    return foreground.run(
-        lambda: run_in_worker(program, contract, call, world_of(head, context.sender, state.encode()))
-    )

@@ -22,6 +22,10 @@ from quorate.model.contract import FunctionSignature, Parameter
 
 FILE_BYTES_MAX = 32 << 20
 NO_ONE = "0x" + bytes(16).hex()
+_COMPILERS = {
+    ".rs": "rustc --target wasm32-unknown-unknown --crate-type cdylib -O",
+    ".c": "clang --target=wasm32 -O2 -nostdlib -Wl,--no-entry",
+}
 _NUMBER = re.compile(r"-?[0-9]{1,19}")
 _HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
 
@@ -44,11 +48,20 @@ def write_file(file: Path, data: bytes) -> None:
 def read_program(file: Path) -> tuple[bytes, dict[int, Line]]:
     """The binary in a file, or the one that its source gives. For Python, also the line of each instruction."""
     program = read_file(file)
+    require_compiled(file, program)
     suffix = "" if program.startswith((MAGIC, WASM_MAGIC)) else file.suffix.lower()
     if suffix == ".py":
         compiled = compile_contract(read_text(file), file.name)
         return compiled.binary, compiled.lines
     return assemble(read_text(file)) if suffix == ".mha" else program, {}
+
+
+def require_compiled(file: Path, data: bytes) -> None:
+    """Raise BadContract, with the command that compiles it, if the file is a source in Rust or C."""
+    if file.suffix in _COMPILERS and not data.startswith((MAGIC, WASM_MAGIC)):
+        module = file.with_suffix(".wasm")
+        fix = f"run {_COMPILERS[file.suffix]} {file} -o {module}, and then quorate contract build {module}"
+        raise BadContract(f"{file} must be compiled first", field="file", fix=fix)
 
 
 def load_contract(file: Path) -> VerifiedContract:

@@ -6,21 +6,24 @@ from collections.abc import Awaitable, Callable
 
 from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
-from quorate.client.drafting.contract_calls import check_born_with
+from quorate.client.drafting.contract_calls import called, check_born_with
 from quorate.client.drafting.defaults import TRUST
 from quorate.client.drafting.wasm_programs import outline_of
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.sealing import Parties
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
-from quorate.errors import BadCommitment
+from quorate.errors import BadCommitment, TransferRefused
 from quorate.execute.contract_declaration import contract_of
+from quorate.execute.contracts.outcomes import world_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.compile_limits import CONTRACTS
+from quorate.language.host import Call
 from quorate.language.state import ContractState
 from quorate.market.pricing import storage_price
 from quorate.model.codec import encode
-from quorate.model.contract import Contract
+from quorate.model.contract import ID_BYTES, Contract
+from quorate.model.contract_call import CallOutcome
 from quorate.model.demands import Proof
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import AskContract, ContractHead
@@ -72,6 +75,22 @@ class Contracts:
                 field="state",
             )
         return dict(ContractState.decode(data).entries)
+
+    async def try_call(self, head: ContractHead, call: Call, sender: bytes, deposit_micro: int) -> CallOutcome:
+        """Return the outcome that a call would have on this head. An empty `sender` means this user."""
+        from quorate.products.contracts.client.trial import run_in_worker
+
+        assert head.head is not None
+        contract = head.head.deployment.contract
+        drafted = called(head, call.function, call.arguments, deposit_micro, 0)
+        state = await self._api.get(head.head.state)
+        world = world_of(drafted.call, sender or self._parties.requester[:ID_BYTES], state)
+        outcome = await run_in_worker(await self._api.get(contract.program), contract, call, world)
+        for payee in sorted({transfer.to for transfer in outcome.transfers}):
+            if all(known.account != payee for known in (await self.head(head.contract.hex(), payee)).balances):
+                message = f"the ledger would refuse the call, because it pays 0x{payee.hex()}, which is no account"
+                raise TransferRefused(message, field="function", fix="pay an account that exists")
+        return outcome
 
     async def deployment_quote(self, contract: Contract, proof: Proof) -> DeploymentQuote:
         size = len(encode(deployment_of(self._parties, contract, proof)))
