@@ -38,6 +38,7 @@ DEEP_PATHS = {
     "quorate.crypto.wrapping": "SealKey unwrap wrap",
     "quorate.errors": "QuorateError",
     "quorate.execute.containers.packing": "image_of_programs",
+    "quorate.execute.contract_wasm.from_module": "build_contract",
     "quorate.execute.contracts.engines": "CallEngine machine_engine",
     "quorate.execute.contracts.replica": "Refused Replica account",
     "quorate.execute.models.onnxruntime_session": "ModelSession",
@@ -53,6 +54,7 @@ DEEP_PATHS = {
     "quorate.policy.read": "read_policy",
     "quorate.policy.rules": "decide",
     "quorate.products.models.client.terms": "Terms",
+    "quorate.products.contracts.client.trial": "run_contract",
     "quorate.receipt.evm": "contract_source",
 }
 """What the guides and examples of a release have shown. A module that moves leaves a forwarding module here."""

@@ -153,6 +153,7 @@ class Quorate(BlockingNamespaces[Client]):
 
     contract = blocking(Client.contract)
     contract_state = blocking(Client.contract_state)
+    try_call = blocking(Client.try_call)
     deployment_quote = blocking(Client.deployment_quote)
     usual_proof = blocking(Client.usual_proof)
     deploy = blocking(Client.deploy)

@@ -63,6 +63,7 @@ from quorate.client.submission.submitter import ClientParts, Submitter
 from quorate.client.user_warnings import warn_if_refuted
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
+from quorate.language.host import Call
 from quorate.language.state import EMPTY_STATE
 from quorate.model.admission_views import (
     USUAL_MINUTES,
@@ -75,6 +76,7 @@ from quorate.model.admission_views import (
 )
 from quorate.model.codec import decode
 from quorate.model.contract import Contract
+from quorate.model.contract_call import CallOutcome
 from quorate.model.dataset import DataSet
 from quorate.model.demands import Proof
 from quorate.model.dispute import Case
@@ -999,6 +1001,19 @@ class Client(ProductNamespaces):
             contract: The id of the deployed contract, in hexadecimal.
         """
         return await self._contracts.state(contract)
+
+    async def try_call(
+        self, head: ContractHead, call: Call, *, sender: bytes = b"", deposit_micro: int = 0
+    ) -> CallOutcome:
+        """Run a call of a deployed contract on this machine, and return its outcome. Nothing is committed or paid.
+
+        Args:
+            head: The version of the contract, from `contract`.
+            call: The function and its arguments.
+            sender: The 16-byte id of the caller. Default: your own.
+            deposit_micro: The deposit that the contract sees, in micro-credits. Default: 0.
+        """
+        return await self._contracts.try_call(head, call, sender, deposit_micro)
 
     async def deployment_quote(self, contract: Contract, proof: Proof) -> DeploymentQuote:
         """Estimate what calls of a contract would cost, and how many operators could control their results.

@@ -104,7 +104,7 @@ def test_the_first_page_has_a_line_for_each_kind_of_exit_code(run: Cli) -> None:
 def test_every_example_parses(path: tuple[str, ...]) -> None:
     page = COMMANDS[path].help_epilogue or ""
     text = page.partition("Example:")[2].partition("Exit codes:")[0].replace("\\\n", " ")
-    lines = [line.partition("   #")[0].partition(">")[0].strip() for line in text.splitlines() if line.strip()]
+    lines = [line.partition("   #")[0].partition(" >")[0].strip() for line in text.splitlines() if line.strip()]
     assert lines
     for line in lines:
         tokens = shlex.split(line)
