@@ -137,7 +137,6 @@ def test_build_replaces_neither_its_input_nor_another_file(run: Cli, tmp_path: P
     for out in (str(tmp_path / "m.wasm"), "link.wasm"):
         assert "would overwrite the source" in run("contract", "build", "m.wasm", "--out", out).err
     assert "is not a contract" in run("contract", "build", "m.wasm", "--out", "m.py").err
-    assert "is not a contract" in run("contract", "build", "m.py", "--wasm").err
     assert Path("m.wasm").read_bytes() == module_of(SAME)
     assert [run("contract", "build", "m.wasm").code for _ in range(2)] == [0, 0]
     assert "a contract already" in run("contract", "build", "m.contract.wasm").err

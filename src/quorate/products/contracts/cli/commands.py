@@ -173,7 +173,7 @@ def build(
     if wasm:
         from quorate.execute.contract_wasm.from_bytecode.module import build as built
 
-        return _keep(built(text, source.name), source, out, output, "" if out else ".wasm")
+        return _keep(built(text, source.name), source, out, output)
     return _keep(compile_contract(text, source.name).binary, source, out, output)
 
 
