@@ -42,6 +42,7 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.errors import ContradictoryOptions, DiskFull, InvalidField, JobFailed, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
+from quorate.execute.kinds import kind_of
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
@@ -112,7 +113,10 @@ def is_for_node(draft: Draft) -> bool:
 def run_shown(draft: Draft, passing: PassingOn, destination: Path | None, output: OutputOptions) -> RanHere:
     """Announce the packages of the draft, run it, and pass its output on while it runs."""
     announce(draft, output)
-    return follow_shown(partial(arun_here, draft, None, kept=kept, destination=destination), passing, output)
+    work = partial(arun_here, draft, None, kept=kept, destination=destination)
+    if kind_of(draft.program).is_module and not output.json:
+        work = partial(work, note=partial(render.note_field, "note"))
+    return follow_shown(work, passing, output)
 
 
 def announce(draft: Draft, output: OutputOptions) -> None:
