@@ -15,9 +15,11 @@ from quorate.errors import InvalidField, UserError
 from quorate.execute import frames, worker_jail
 from quorate.execute.contract_wasm.section import is_wasm_contract
 from quorate.execute.parent_channel import ToParent
+from quorate.execute.wasm.compile_limits import GuardLimits
 from quorate.execute.wasm.machine_code import trailer_of
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
+from quorate.model.program import FIRST_ENGINE, SECOND_ENGINE
 
 
 def main() -> None:
@@ -25,9 +27,17 @@ def main() -> None:
     order: frames.CompileOrder = parent.read()
     worker_jail.die_first_without_memory()
     ensure_stack()
-    engine = WasmtimeEngine()
+    # wasmtime starts its threads at their first use, so they inherit every layer of the jail.
+    os.environ["RAYON_NUM_THREADS"] = str(order.threads)
+    is_parallel = order.threads > 1
+    engines = {
+        version: WasmtimeEngine(GuardLimits(engine=version), is_parallel=is_parallel)
+        for version in (FIRST_ENGINE, SECOND_ENGINE)
+    }
     held = worker_jail.apply(
-        worker_jail.JailPolicy(data_bytes=order.data_bytes, parent=order.parent, niceness=order.niceness)
+        worker_jail.JailPolicy(
+            data_bytes=order.data_bytes, parent=order.parent, niceness=order.niceness, allows_threads=is_parallel
+        )
     )
     worker_jail.require(held, order.minimum)
     signal.setitimer(signal.ITIMER_PROF, order.cpu_s)
@@ -40,7 +50,9 @@ def main() -> None:
                 field="profile",
                 limit="contract, for a contract",
             )
-        program = engine.compile(module)
+        outline = engines[order.engine].read_outline(module)
+        # Services and earlier releases load only code that the first engine has made.
+        program = engines[outline.engine].compile(module, outline)
         parent.sink.write(program.module.serialize())
         parent.sink.write(trailer_of(program.outline))
     except UserError as fault:

@@ -15,7 +15,7 @@ from quorate.errors import InvalidField
 from quorate.execute.allowance import Allowance
 from quorate.model.dataset import DATA_BYTES_MAX
 from quorate.model.large_files import LocalFile
-from quorate.model.program import TIER_LIMITS
+from quorate.model.program import FIRST_ENGINE, TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import LARGE_MEMORY_BYTES_MAX, LOG_BYTES_MAX, MIB, Digest
 from quorate.model.workspace import NO_WORKSPACE, RunFiles, Workspace
@@ -65,6 +65,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     bills_crashes_by_use: bool = False
     """Whether WebAssembly that traps reports the fuel that it used, and not all of `fuel`. Nothing else of the outcome
     depends on it. All members of a vote must have the same value."""
+    engine: int = FIRST_ENGINE
+    """The version of the WebAssembly engine that the job names. A module that needs a newer one is refused, as it is by
+    members that lack that version."""
 
     def __post_init__(self) -> None:
         bounds = {

@@ -47,7 +47,8 @@ class Setup(Frame, frozen=True):
 
 
 class CompileOrder(Frame, frozen=True):
-    """The only message to a compiler process: how to jail itself, and the size of the module that follows."""
+    """The only message to a compiler process: how to jail itself, the size of the module that follows, and the
+    newest `engine` that the module may need."""
 
     parent: int
     data_bytes: int
@@ -55,6 +56,8 @@ class CompileOrder(Frame, frozen=True):
     minimum: tuple[str, ...]
     cpu_s: float
     module_bytes: int
+    engine: int
+    threads: int
 
 
 class LoadModule(Frame, frozen=True):

@@ -215,6 +215,7 @@ class ProgramKind:
                 cpu_cores=core.resources.cpu_cores,
                 allows_large=self.allows_large(core.program),
                 bills_crashes_by_use=guest.bills_crashes_by_use,
+                engine=core.program.engine,
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

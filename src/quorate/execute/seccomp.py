@@ -49,10 +49,11 @@ _AARCH64 = {
 }  # fmt: skip
 MACHINES = {"x86_64": CallingConvention(0xC000003E, _X86_64), "aarch64": CallingConvention(0xC00000B7, _AARCH64)}
 
-# What a GPU's driver needs besides, with the numbers on x86-64 and on aarch64.
+# What threads and a GPU's driver need besides, with the numbers on x86-64 and on aarch64.
+_THREAD_CALLS = {"clone": (56, 220), "clone3": (435, 435)}
 _GPU_CALLS = {
-    "mmap": (9, 222), "ioctl": (16, 29), "clone": (56, 220), "clone3": (435, 435), "openat": (257, 56),
-    "fcntl": (72, 25), "eventfd2": (290, 19), "newfstatat": (262, 79),
+    "mmap": (9, 222), "ioctl": (16, 29), "openat": (257, 56), "fcntl": (72, 25), "eventfd2": (290, 19),
+    "newfstatat": (262, 79),
 }  # fmt: skip
 _ENOSYS, _CLONE_THREAD, _O_PATH, _F_SETFD = 0x00050000 | 38, 0x10000, 0o10000000, 2
 _FOREIGN_IOCTL = 0xFF00 & ~(ord("F") << 8)
@@ -91,22 +92,38 @@ def program(machine: CallingConvention, own_pid: int) -> list[BpfInstruction]:
     return steps
 
 
-def gpu_program(machine: CallingConvention, own_pid: int, *, has_landlock: bool) -> list[BpfInstruction]:
-    """The weaker filter. Only Landlock can tell a device from another file, so without it nothing is opened."""
+def threaded_program(machine: CallingConvention, own_pid: int) -> list[BpfInstruction]:
+    """Return the filter of a process that may start threads, but no other process."""
     allow, deny = BpfInstruction(RETURN, 0, 0, ALLOW), BpfInstruction(RETURN, 0, 0, EPERM)
     checked = {
-        "ioctl": _unless_bit(1, _FOREIGN_IOCTL),
         "clone": [low_word(0), BpfInstruction(JUMP_ANY_BIT, 0, 1, _CLONE_THREAD), allow, deny],
         # A filter cannot read its flags. With this error, libc tries `clone`.
         "clone3": [BpfInstruction(RETURN, 0, 0, _ENOSYS)],
+    }
+    return _answer_calls(machine, _THREAD_CALLS, checked) + program(machine, own_pid)
+
+
+def gpu_program(machine: CallingConvention, own_pid: int, *, has_landlock: bool) -> list[BpfInstruction]:
+    """The weaker filter. Only Landlock can tell a device from another file, so without it nothing is opened."""
+    deny = BpfInstruction(RETURN, 0, 0, EPERM)
+    checked = {
+        "ioctl": _unless_bit(1, _FOREIGN_IOCTL),
         "openat": _unless_bit(2, _O_PATH) if has_landlock else [deny],
         "fcntl": _if_equal(1, _F_SETFD),
     }
+    return _answer_calls(machine, _GPU_CALLS, checked) + threaded_program(machine, own_pid)
+
+
+def _answer_calls(
+    machine: CallingConvention, calls: dict[str, tuple[int, int]], checked: dict[str, list[BpfInstruction]]
+) -> list[BpfInstruction]:
+    """Return the start of a filter, which allows `calls` unless they are `checked`, and passes all others on."""
+    allow = BpfInstruction(RETURN, 0, 0, ALLOW)
     steps = number_loaded(machine)
-    for name, (x86_64, aarch64) in _GPU_CALLS.items():
+    for name, (x86_64, aarch64) in calls.items():
         answer, number = checked.get(name, [allow]), x86_64 if machine is MACHINES["x86_64"] else aarch64
         steps += [BpfInstruction(JUMP_EQUAL, 0, len(answer), number), *answer]
-    return steps + program(machine, own_pid)
+    return steps
 
 
 def number_loaded(machine: CallingConvention) -> list[BpfInstruction]:

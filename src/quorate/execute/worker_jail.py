@@ -64,6 +64,7 @@ class JailPolicy(NamedTuple):
     open_files: int = 16
     parent: int = 0
     niceness: int = 5
+    allows_threads: bool = False
 
 
 def machine_name() -> str:
@@ -161,7 +162,7 @@ def apply(policy: JailPolicy) -> tuple[str, ...]:
         ("parent_death", lambda: die_with(policy.parent)),
         ("landlock", _restrict_files),
         ("rlimits", lambda: _limit_resources(policy)),
-        ("seccomp", _filter_calls),
+        ("seccomp", lambda: _filter_calls(allows_threads=policy.allows_threads)),
     ):
         if put_on():
             held.append(name)
@@ -234,8 +235,9 @@ def _restrict_files(devices: tuple[str, ...] = ()) -> bool:
     return landlock.restrict(devices) and _refused(lambda: os.close(os.open("/", os.O_RDONLY)), errno.EACCES)
 
 
-def _filter_calls() -> bool:
-    return _install_filter(seccomp.program(seccomp.MACHINES[machine_name()], os.getpid()))
+def _filter_calls(*, allows_threads: bool = False) -> bool:
+    build = seccomp.threaded_program if allows_threads else seccomp.program
+    return _install_filter(build(seccomp.MACHINES[machine_name()], os.getpid()))
 
 
 def _install_filter(steps: list[seccomp.BpfInstruction]) -> bool:

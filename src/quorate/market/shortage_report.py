@@ -11,6 +11,7 @@ from quorate.market.outlier_filter import TOO_DEAR
 from quorate.model.attestation import VM_FAMILIES
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
+from quorate.model.program import RUNS_SECOND_ENGINE, SECOND_ENGINE
 from quorate.model.protocols import rules_among
 from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.voting_capacity import OPERATORS_MIN, advise_on_operators
@@ -77,6 +78,13 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
         and (advice := kind_of(program).how_to_offer(program, offered))
     ):
         return advice
+    everybody = {one.operator for one in listings}
+    able = {one.operator for one in listings if RUNS_SECOND_ENGINE in one.offer.capabilities}
+    if offered and program.engine == SECOND_ENGINE and len(able) < min(len(everybody), method_of(core.proof).places):
+        return (
+            f"the module needs the second WebAssembly engine, which only {len(able)} of {len(everybody)} operators "
+            "offer; fix: have the providers install Quorate 0.6.0 or later, or pass --here"
+        )
     if offered and (lack := _lack_of_enclaves(core, [one.offer for one in listings])):
         return lack
     if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):

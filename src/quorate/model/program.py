@@ -7,6 +7,7 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.codec import Value
 from quorate.model.mpc_plan import PLAN_BYTES_MAX
+from quorate.model.protocols import Since
 from quorate.model.units import MIB, Count, Digest, Hash, Word
 
 TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30_000)}
@@ -26,6 +27,10 @@ FUNCTION = "function"
 REPEATABLE: Final = "repeatable"
 LINKED = "wasm:linked"
 """An offer has this capability if its machine has run a program of several modules in the self-test."""
+FIRST_ENGINE, SECOND_ENGINE = 1, 2
+"""The versions of the WebAssembly engine. The second runs all that the first runs, with the same results, and more."""
+RUNS_SECOND_ENGINE = "wasm:engine-2"
+"""An offer has this capability if its machine has shown all vectors of the second engine in the self-test."""
 
 
 class Program(Value, frozen=True, tag="program"):
@@ -34,7 +39,8 @@ class Program(Value, frozen=True, tag="program"):
     declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
     sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a
     container is its processor. Its profile is `repeatable` if the requester says that every run gives the same
-    bytes. The bytes and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it."""
+    bytes. The bytes and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
+    `engine` is the oldest version of the WebAssembly engine that runs all of its modules."""
 
     kind: Word
     digest: Hash
@@ -44,6 +50,7 @@ class Program(Value, frozen=True, tag="program"):
     wasm_tier: Literal["none", "light", "full"]
     dependencies: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=DEPENDENCIES_MAX)]
     given: Annotated[tuple[GivenWord, ...], msgspec.Meta(max_length=len(GIVEN))]
+    engine: Annotated[int, msgspec.Meta(ge=FIRST_ENGINE, le=SECOND_ENGINE), Since(13)] = FIRST_ENGINE
 
     def __post_init__(self) -> None:
         """`entry` is not empty. `dependencies` is a sorted set without the program itself. A contract has none.
@@ -98,4 +105,9 @@ class Program(Value, frozen=True, tag="program"):
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
         which = {RUNTIME: self.digest.hex()[:16], BYTECODE: "contract"}
         which |= dict.fromkeys((CONTAINER, PINNED_CONTAINER, FUNCTION, NATIVE), self.entry)
-        return (f"{self.kind}:{which.get(self.kind, self.profile)}", *tier, *((LINKED,) if self.dependencies else ()))
+        needed = [f"{self.kind}:{which.get(self.kind, self.profile)}", *tier]
+        if self.dependencies:
+            needed.append(LINKED)
+        if self.engine == SECOND_ENGINE:
+            needed.append(RUNS_SECOND_ENGINE)
+        return tuple(needed)

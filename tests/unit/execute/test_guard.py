@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import MalformedModule, NotWasm, TooLarge, UserError
-from quorate.execute.wasm.compile_limits import CONTRACTS, GuardLimits, inspect
+from quorate.execute.wasm.compile_limits import CONTRACTS, FIRST, GuardLimits, inspect
 from quorate.execute.wasm.sections import MAGIC, FunctionType
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 
@@ -92,7 +92,10 @@ def test_refuses_text_that_the_engine_would_read_as_wat():
 )
 def test_refuses_malformed(name, data):
     with pytest.raises(MalformedModule):
-        inspect(data)
+        inspect(data, FIRST)
+    if name not in ("atomic_opcode", "gc_opcode"):
+        with pytest.raises(MalformedModule):
+            inspect(data)
 
 
 def test_a_contract_with_exceptions_is_told_what_to_do():

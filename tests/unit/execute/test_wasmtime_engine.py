@@ -9,6 +9,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, MalformedModule
 from quorate.execute.engine import COMMAND, DEFAULT, FULL, LIGHT, Limits, Task
 from quorate.execute.wasm import wasmtime_engine
+from quorate.execute.wasm.compile_limits import FIRST
 from quorate.execute.wasm.linear_memory import MemoryRefused
 from quorate.execute.wasm.settings import SETTINGS, wasmtime_version
 from quorate.execute.wasm.wasmtime_engine import HostFault, WasmtimeEngine, engine_version, wat_to_wasm
@@ -313,9 +314,9 @@ def test_relaxed_simd_takes_its_deterministic_form(run):
     ],
     ids=["threads", "memory64", "multi_memory", "gc", "legacy_exceptions", "typed_references"],
 )
-def test_late_proposals_are_refused(engine, wat):
+def test_the_first_engine_refuses_late_proposals(wat):
     with pytest.raises(MalformedModule):
-        engine.compile(wat_to_wasm(wat))
+        WasmtimeEngine(FIRST).compile(wat_to_wasm(wat))
 
 
 # ---- a fresh store for each run

@@ -17,7 +17,7 @@ from quorate.execute.kinds import wasm
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.model.offer import Offer
-from quorate.model.program import LINKED, TIER_LIMITS
+from quorate.model.program import LINKED, RUNS_SECOND_ENGINE, TIER_LIMITS
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.node.config import NodeConfig, load_config
 from quorate.node.deployment.resource_caps import NodeCaps
@@ -64,6 +64,7 @@ async def test_an_offer_says_what_the_machine_has(tmp_path: Path, monkeypatch: p
         "wasm:linked",
         "bytecode:contract",
         "wasm:contract",
+        "wasm:engine-2",
         "tier:light",
         "tier:full",
     )
@@ -113,6 +114,16 @@ async def test_what_does_not_pass_its_test_is_not_offered(tmp_path: Path, monkey
         (func (export "run") (result i32) i32.const 43))"""
     monkeypatch.setattr(wasm, "HANDS_ON", bytes(wasmtime.wat2wasm(answers_43)))
     assert LINKED not in (await offer_of(tmp_path)).capabilities
+
+
+async def test_the_second_engine_is_offered_only_if_it_shows_its_vectors(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert RUNS_SECOND_ENGINE in (await offer_of(tmp_path)).capabilities
+    monkeypatch.setitem(selftest.read_second_vectors().ends, "collections", "success, fuel 1, 0")
+    offer = await offer_of(tmp_path)
+    assert RUNS_SECOND_ENGINE not in offer.capabilities
+    assert offer.engine == RELEASED_ENGINE
 
 
 async def test_fewer_cores_are_offered_where_fewer_may_be_used(tmp_path: Path) -> None:

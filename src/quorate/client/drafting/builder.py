@@ -72,7 +72,7 @@ if TYPE_CHECKING:
 DATA_BYTES_PER_MS = 1_000
 """The transfer clock lets a member fetch data sets at 1 MB a second."""
 PREPARE_MS_PER_MIB = 5_000
-"""It also covers compiling. A provider gives its compiler as much for each MiB; real programs need a third."""
+"""It also covers compiling. Real programs need one to three seconds of one core for each MiB."""
 ARRAY_RUN_MS = 600_000
 """How long all elements of an array may take unless `timeouts` says otherwise."""
 EXPIRY_SLACK_MS = 600_000

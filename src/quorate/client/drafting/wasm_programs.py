@@ -40,7 +40,7 @@ def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outlin
     the field `name`."""
     try:
         return _engine(guard).validate(module)
-    except (errors.NotWasm, errors.MalformedModule, errors.TooLarge) as fault:
+    except (errors.NotWasm, errors.MalformedModule, errors.TooLarge, errors.ForbiddenImport) as fault:
         fault.field = name
         cut = "build it again, or copy it again if it was cut short"
         fault.fix = fault.fix or (cut if isinstance(fault, errors.MalformedModule) else "build a smaller module")
@@ -52,7 +52,8 @@ def linked(program: Program, outline: Outline, dependencies: Mapping[Digest, byt
     outlines = {digest: outline_of(code, "dependency") for digest, code in dependencies.items()}
     link_order(program.digest, outline, outlines)
     inspect_together((outline, *outlines.values()))
-    return msgspec.structs.replace(program, dependencies=tuple(sorted(dependencies)))
+    engine = max(found.engine for found in (outline, *outlines.values()))
+    return msgspec.structs.replace(program, dependencies=tuple(sorted(dependencies)), engine=engine)
 
 
 def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none", "light", "full"]) -> Program:
@@ -68,6 +69,7 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
         wasm_tier=tier,
         dependencies=(),
         given=given_for(outline),
+        engine=outline.engine,
     )
 
 

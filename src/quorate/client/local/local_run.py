@@ -6,6 +6,7 @@ Nothing is sent, voted on or paid.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
@@ -55,7 +56,7 @@ from quorate.model.network import LIMITS_MAX
 from quorate.model.program import NATIVE
 from quorate.model.source_lock import SourceLock
 from quorate.model.trap import RunStatus, is_votable
-from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
+from quorate.model.units import DIGEST_BYTES, MIB, Digest, Millis, NodeId
 
 if TYPE_CHECKING:
     from quorate.execute.pool.placement import PoolSettings
@@ -64,6 +65,8 @@ _ZEROS = Digest(bytes(DIGEST_BYTES))
 _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
 LOOK_S = 0.05
 SLOW_WHEELS_S = 1.5
+COMPILE_NOTE_S = 20
+"""When a user hears again that a module still compiles. The time doubles with each note."""
 _Done = TypeVar("_Done")
 
 Watch: TypeAlias = Callable[[Glimpse], Awaitable[None]]
@@ -184,8 +187,26 @@ async def arun_here(
                 engine.keep_copies_in(destination.path)
             await _hold_wheels(engine, draft, stack, draft.lanes.note if draft.lanes else note)
         arrays = Arrays(engine, slots)
+        if kind.is_module:
+            size_bytes = sum(len(module.code) for module in task.modules)
+            noting = asyncio.create_task(_note_compiling(size_bytes, partial(arrays.glimpse, task.id), note))
+            stack.callback(noting.cancel)
         execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
         return describe_execution(execution, core.run_ms_most, folder)
+
+
+async def _note_compiling(size_bytes: int, glimpse: Callable[[], Glimpse | None], note: Callable[[str], None]) -> None:
+    """Tell the user that a large module is being compiled, until its guest starts."""
+    if size_bytes < MIB:
+        return
+    note(ProgressNote(f"compiling its module ({size_bytes / 1e6:,.0f} MB), which takes a few seconds for each MB"))
+    began_s = time.monotonic()
+    due_s = COMPILE_NOTE_S
+    while glimpse() is None:
+        if time.monotonic() - began_s >= due_s:
+            note(ProgressNote(f"still compiling after {due_s} s"))
+            due_s *= 2
+        await asyncio.sleep(LOOK_S)
 
 
 def _admit(draft: Draft) -> tuple[JobCore, Guest]:

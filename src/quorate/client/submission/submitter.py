@@ -20,7 +20,7 @@ import msgspec
 from cachetools import FIFOCache
 
 from quorate.api import endpoints
-from quorate.api.endpoints import JobName, NamedBlob, access
+from quorate.api.endpoints import JobName, NamedBlob, access, overview
 from quorate.api.error_codes import error_named
 from quorate.client import wall_clock
 from quorate.client.api_client import ApiClient
@@ -44,6 +44,7 @@ from quorate.errors import (
     CohortTooLarge,
     IdempotencyConflict,
     InvalidField,
+    OtherVersion,
     PeerError,
     QuorateError,
     UnknownJob,
@@ -52,6 +53,7 @@ from quorate.errors import (
 )
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
+from quorate.model.minimum_protocol import protocol_of
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
 from quorate.model.views import Ids, JobView, Quote
@@ -315,6 +317,7 @@ class Submitter:
                 limit=limit,
                 fix="pass a value such as 200",
             )
+        await self._require_protocol([draft])
         await self._programs.check_protocol([draft])
         prepared = self._prepared(assume_data_set(draft))
         core = quoted_core(prepared, self._parties, Millis(wall_clock.now_ms()), self._programs.count(draft))
@@ -368,6 +371,19 @@ class Submitter:
         if quoted.error:
             raise error_named(quoted.error, quoted.detail)
 
+    async def _require_protocol(self, drafts: Sequence[Draft]) -> None:
+        """Raise OtherVersion for a module that needs the second engine, on a network whose nodes may not know it."""
+        needed = protocol_of(tuple(draft.program for draft in drafts))
+        if needed <= self._draw_verifier.genesis.version:
+            return
+        protocol = (await self._api.ask(overview.node_state, None)).protocol
+        if protocol < needed:
+            raise OtherVersion(
+                f"the module needs the second WebAssembly engine of protocol {needed}, but the network has {protocol}",
+                field="program",
+                fix="pass --here, or have all nodes install Quorate 0.6.0 and the founder run quorate network upgrade",
+            )
+
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         """Seal, sign and send jobs."""
         node_key = self._derive_node_key(key)
@@ -379,6 +395,7 @@ class Submitter:
             spends = draft.split and draft.split.terms.epsilon_milli
             if draft.tier.is_joint or draft.demands.operators or spends or method_of(draft.proof).is_proved:
                 await self._require_members(draft)
+        await self._require_protocol(drafts)
         await self._programs.check_protocol(drafts)
         complete = await self._upload_local_files(drafts)
         if step_ms := max(draft.tier.step_ms for draft in drafts):

@@ -18,17 +18,20 @@ from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.pool.worker_count import count_cores
 from quorate.execute.wasm.code_cache import ARTEFACT_BYTES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 COMMAND = (*PYTHON, "-m", "quorate.execute.compiler_process")
-CPU_S_MAX = 600.0
+CPU_S_MAX = 1200.0
 WALL_S_PER_CPU_S = 6
 """A process that is halted uses no processor time, so it needs a wall clock too."""
 DATA_BYTES_MIN, DATA_BYTES_MAX = 1024 * MIB, 4096 * MIB
 DATA_BYTES_PER_BYTE = 64
 """Python with its libraries needs 25."""
+DATA_BYTES_PER_THREAD = 128 * MIB
+"""Each further thread holds one more function in the compiler's own form."""
 REFUSAL_BYTES_MAX = 4 * KIB
 
 
@@ -41,19 +44,32 @@ class CompileFailed(Exception):
 
 
 def cpu_s_for(module_bytes: int, settings: PoolSettings) -> float:
-    """The pool's compile clock, and as much again for each 4 MiB."""
-    return min(CPU_S_MAX, settings.compile_s * (1 + module_bytes / (4 * MIB)))
+    """The pool's compile clock, and as much again for each 2 MiB. Threads that share a core count more time."""
+    return min(CPU_S_MAX, settings.compile_s * (1 + module_bytes / (2 * MIB)))
 
 
-async def compile_module(module: bytes, code: IO[bytes], settings: PoolSettings | None = None) -> None:
+async def compile_module(
+    module: bytes, code: IO[bytes], settings: PoolSettings | None = None, busy_cores: int = 0
+) -> None:
     """Writes the machine code of `module` into the empty file `code`, which is open for reading and writing. Seal it
     with `artefacts.seal_file`. Raises a UserError for a refused module, CompileFailed, and OSError if the disk is full.
-    If it is cancelled, it kills the process and returns once that is gone."""
+    If it is cancelled, it kills the process and returns once that is gone. It uses all cores but the `busy_cores`, and
+    only one on a machine that is held to a share of a core."""
     settings = settings or PoolSettings()
     worker_jail.require(worker_jail.layers(), settings.minimum)
     cpu_s = cpu_s_for(len(module), settings)
     data_bytes = min(DATA_BYTES_MAX, DATA_BYTES_MIN + DATA_BYTES_PER_BYTE * len(module))
-    order = frames.CompileOrder(os.getpid(), data_bytes, settings.niceness, settings.minimum, cpu_s, len(module))
+    threads = 1 if settings.governor else max(1, count_cores() - busy_cores)
+    order = frames.CompileOrder(
+        parent=os.getpid(),
+        data_bytes=data_bytes + (threads - 1) * DATA_BYTES_PER_THREAD,
+        niceness=settings.niceness,
+        minimum=settings.minimum,
+        cpu_s=cpu_s,
+        module_bytes=len(module),
+        engine=settings.engine,
+        threads=threads,
+    )
     child = ChildProcess(COMMAND, dict(settings.environment))
     exchange = asyncio.get_running_loop().run_in_executor(None, _exchange, child, order, module, code)
     try:

@@ -12,6 +12,7 @@ from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON
 from quorate.execute.cpu_share import Governor
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
 from quorate.execute.pool.child import Booking, Child
+from quorate.model.program import SECOND_ENGINE
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
@@ -25,7 +26,7 @@ class PoolSettings(NamedTuple):
     kept. `contract_engine` is one of `CONTRACT_ENGINES`. The pool polls its workers every `poll_s`. A worker that
     made no progress in `halted_polls` polls counts as halted. A module above `framed_bytes_max` is prepared
     (`precompile`); a smaller one is sent to the worker, which compiles it. A `governor` holds each worker to a share of
-    a core."""
+    a core. `engine` is the newest version of the engine that a prepared module may need."""
 
     slots: int = 0
     warm: int = 1
@@ -46,6 +47,7 @@ class PoolSettings(NamedTuple):
     environment: tuple[tuple[str, str], ...] = tuple(ENVIRONMENT_DEFAULT.items())
     command: tuple[str, ...] = (*PYTHON, "-m", "quorate.execute.worker")
     governor: Governor | None = None
+    engine: int = SECOND_ENGINE
 
     @property
     def late(self) -> RunStatus:

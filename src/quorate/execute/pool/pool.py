@@ -63,7 +63,7 @@ class WorkerPool:
     ) -> None:
         self._settings = settings or PoolSettings()
         self._loading = ModuleLoading(self._settings, artefacts, self._next)
-        self._preparations = Preparations(self._settings, artefacts, installed)
+        self._preparations = Preparations(self._settings, artefacts, installed, self._count_busy)
         self.slots = self._settings.slots or slots_default()
         self._warm = max(1, min(self._settings.warm, self.slots))
         self.layers: tuple[str, ...] = ()
@@ -208,6 +208,9 @@ class WorkerPool:
             if module not in large:
                 self._loading.verify(module, "module" if module.digest == task.digest else "dependencies")
                 self._loading.require_allowance(task, module, self._children)
+
+    def _count_busy(self) -> int:
+        return sum(bool(child.steps) for child in self._children)
 
     async def _prepare(self, booking: Booking, large: list[Module]) -> None:
         task = booking.task

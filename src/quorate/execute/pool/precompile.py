@@ -57,9 +57,17 @@ class LastingFailure(frames.Frame, frozen=True):
 
 
 class Preparations:
-    """The large programs of one pool. Without a store, their machine code lasts only while it is open."""
+    """The large programs of one pool. Without a store, their machine code lasts only while it is open.
+    `count_busy` returns how many cores the guests of the pool use."""
 
-    def __init__(self, settings: PoolSettings, store: ArtefactStore | None, installed: Installed | None) -> None:
+    def __init__(
+        self,
+        settings: PoolSettings,
+        store: ArtefactStore | None,
+        installed: Installed | None,
+        count_busy: Callable[[], int] = lambda: 0,
+    ) -> None:
+        self._count_busy = count_busy
         self._settings, self._store, self._installed = settings, store, installed
         self._kind = f"{artefact_kind()} mapped"
         self._failure_kind = f"{self._kind} failed with {GUARD} {settings.compile_s}"
@@ -193,7 +201,7 @@ class Preparations:
         log.info("compiling program %s, %d bytes", module.digest.hex()[:8], len(module.code))
         try:
             with store.draft() as code:
-                await compile_module(module.code, code, self._settings)
+                await compile_module(module.code, code, self._settings, self._count_busy())
                 await asyncio.to_thread(store.keep, key, self._kind, code)
         except UserError as fault:
             self._remember(store, key, frames.refusal_of(0, fault, fault.field))

@@ -6,8 +6,9 @@ functions, the depth of nesting, and tables. After it, the compile clock of the 
 take too long.
 
 Nesting is found by walking the instructions. Runs of instructions without structure are skipped by one regular
-expression, so that a megabyte of code costs milliseconds. Opcodes: WebAssembly core specification 2.0, section 5.4,
-with tail calls, exceptions and relaxed SIMD. Other opcodes belong to proposals that the engine has switched off.
+expression, so that a megabyte of code costs milliseconds. Opcodes: WebAssembly core specification 3.0, section 5.4,
+with atomic instructions and wide arithmetic. The first engine knows only those of version 2.0, tail calls, exceptions
+and relaxed SIMD.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.errors import MalformedModule, TooLarge
-from quorate.execute.wasm.sections import TAG, Outline, Reader, outline, sections_of
+from quorate.execute.wasm.sections import GC_OPERANDS, TAG, Outline, Reader, outline, sections_of
+from quorate.model.program import FIRST_ENGINE, SECOND_ENGINE
 from quorate.model.units import MIB
 
 
@@ -31,34 +33,46 @@ class GuardLimits(NamedTuple):
     exports: int = 2_000
     tables: int = 10
     table_elements: int = 100_000
+    memories: int = 24
+    """Each takes 4 GiB of address space, and all must fit into `settings.ADDRESS_SPACE_WIDE_BYTES`."""
     contract: bool = False
+    engine: int = SECOND_ENGINE
+    """The newest version of the engine that a module may need."""
 
 
 DEFAULT = GuardLimits()
-CONTRACTS = GuardLimits(module_bytes=4 * MIB, body_bytes=256 * 1024, functions=20_000, depth=1_024, contract=True)
+FIRST = GuardLimits(engine=FIRST_ENGINE)
+CONTRACTS = FIRST._replace(module_bytes=4 * MIB, body_bytes=256 * 1024, functions=20_000, depth=1_024, contract=True)
 WALKED_BYTES_MAX = 256 * 1024
 """In a larger module, only functions that could nest too deeply are walked: all of Python would take six seconds. The
 engine refuses wrong instructions in the others."""
 
 _LEB = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 # Each alternative starts with another byte, so the matcher never has to backtrack. The atomic group tells it so.
-_PLAIN = re.compile(
-    rb"(?>[\x00\x01\x05\x0a\x0f\x1a\x1b\x45-\xc4\xd1]"
-    rb"|[\x08\x0c\x0d\x10\x12\x20-\x26\x3f-\x42\xd2]"
-    + _LEB
-    + rb"|[\x11\x13\x28-\x3e]"
-    + _LEB
-    + _LEB
-    + rb"|\xd0"
-    + _LEB
-    + rb"|\x43.{4}"
-    rb"|\x44.{8})++",
-    re.DOTALL,
+_COMMON = (
+    rb"[\x00\x01\x05\x0a\x0f\x1a\x1b\x45-\xc4\xd1]",
+    rb"[\x08\x0c\x0d\x10\x12\x20-\x26\x3f-\x42\xd0\xd2]" + _LEB,
+    rb"[\x11\x13]" + _LEB + _LEB,
+    rb"\x43.{4}",
+    rb"\x44.{8}",
 )
-_BLOCK = re.compile(rb"[\x02-\x04]" + _LEB, re.DOTALL)
+_FIRST_ONLY = (rb"[\x28-\x3e]" + _LEB + _LEB,)
+_SECOND_ONLY = (
+    # Bit 6 of the alignment says that the index of a memory follows.
+    rb"[\x28-\x3e](?:(?=[\x40-\x7f\xc0-\xff])" + _LEB + rb")?+" + _LEB + _LEB,
+    rb"[\x14\x15\xd5\xd6]" + _LEB,
+    rb"[\xd3\xd4]",
+)
+_PLAIN = re.compile(rb"(?>" + b"|".join(_COMMON + _FIRST_ONLY) + rb")++", re.DOTALL)
+_PLAIN_EXTENDED = re.compile(rb"(?>" + b"|".join(_COMMON + _SECOND_ONLY) + rb")++", re.DOTALL)
+_BLOCK = re.compile(rb"[\x02-\x04]" + _LEB)
+_BLOCK_EXTENDED = re.compile(rb"[\x02-\x04][\x63\x64]?+" + _LEB)
+_LEGACY_TRY = re.compile(rb"\x06[\x40\x63\x64\x6f\x70\x7b-\x7f]")
 _BULK_OPERANDS = {8: 2, 9: 1, 10: 2, 11: 1, 12: 2, 13: 1, 14: 2, 15: 1, 16: 1, 17: 1}
 _SIMD_LAST = 0x113
 _END, _BR_TABLE, _SELECT_TYPED, _TRY_TABLE, _BULK, _SIMD = 0x0B, 0x0E, 0x1C, 0x1F, 0xFC, 0xFD
+_GC, _ATOMIC, _ATOMIC_FENCE, _NAMES_MEMORY = 0xFB, 0xFE, 3, 0x40
+_TRY, _CATCH, _RETHROW, _DELEGATE, _CATCH_ALL = _LEGACY = (0x06, 0x07, 0x09, 0x18, 0x19)
 
 
 def inspect(module: bytes, limits: GuardLimits = DEFAULT) -> Outline:
@@ -70,17 +84,25 @@ def inspect(module: bytes, limits: GuardLimits = DEFAULT) -> Outline:
             field="module",
             fix="build it without exceptions",
         )
-    found = outline(module)
+    found = outline(module, limits.engine)
     _refuse_above("functions", len(found.bodies), limits.functions)
     _refuse_above("imports", len(found.imports), limits.imports)
     _refuse_above("exports", len(found.exports), limits.exports)
     _refuse_above("tables", found.tables, limits.tables)
     _refuse_above("table elements", found.table_elements_min, limits.table_elements)
+    _refuse_above("memories", found.memories, limits.memories)
     for start, end in found.bodies:
         _refuse_above("bytes in one function", end - start, limits.body_bytes)
         if len(module) <= WALKED_BYTES_MAX or _openers(module[start:end]) > limits.depth:
-            _refuse_above("nested blocks", _depth(module, start, end), limits.depth)
+            _refuse_above("nested blocks", _depth(Reader(module, start, end, limits.engine)), limits.depth)
     return found
+
+
+def refuse_legacy_exceptions(module: bytes, found: Outline) -> None:
+    """Raise MalformedModule with a fix if a function uses legacy exceptions, for which wasmtime has no switch."""
+    for start, end in found.bodies:
+        if _LEGACY_TRY.search(module, start, end):
+            _depth(Reader(module, start, end, SECOND_ENGINE))
 
 
 def inspect_together(outlines: Sequence[Outline], limits: GuardLimits = DEFAULT) -> None:
@@ -93,6 +115,7 @@ def inspect_together(outlines: Sequence[Outline], limits: GuardLimits = DEFAULT)
         ("exports", [len(found.exports) for found in outlines], limits.exports),
         ("tables", [found.tables for found in outlines], limits.tables),
         ("table elements", [found.table_elements_min for found in outlines], limits.table_elements),
+        ("memories", [found.memories for found in outlines], limits.memories),
     ):
         if sum(sizes) > limit:
             raise TooLarge(
@@ -113,20 +136,22 @@ def _openers(body: bytes) -> int:
     return len(body) - len(body.translate(None, b"\x02\x03\x04\x1f"))
 
 
-def _depth(module: bytes, start: int, end: int) -> int:
+def _depth(reader: Reader) -> int:
     """How deep the blocks of one function nest. Checks its locals and instructions, up to the `end` at its last
     byte."""
-    reader = Reader(module, start, end)
+    module, end = reader.data, reader.end
+    plain_pattern, block_pattern = (_PLAIN_EXTENDED, _BLOCK_EXTENDED) if reader.is_extended else (_PLAIN, _BLOCK)
     for _ in range(reader.count()):
         reader.number()
-        reader.byte()
+        reader.value_type()
+    has_legacy_try = False
     depth = deepest = 1
     while depth:
         deepest = max(deepest, depth)
-        plain = _PLAIN.match(module, reader.at, end)
+        plain = plain_pattern.match(module, reader.at, end)
         if plain is not None:
             reader.at = plain.end()
-        block = _BLOCK.match(module, reader.at, end)
+        block = block_pattern.match(module, reader.at, end)
         if block is not None:
             reader.at = block.end()
             depth += 1
@@ -137,15 +162,43 @@ def _depth(module: bytes, start: int, end: int) -> int:
         elif opcode == _TRY_TABLE:
             _step_over_catches(reader)
             depth += 1
+        elif reader.is_extended and (opcode == _TRY or (has_legacy_try and opcode in _LEGACY)):
+            has_legacy_try = True
+            depth += _step_over_legacy(reader, opcode)
         else:
             _step_over(reader, opcode)
     if reader.at != end:
         raise MalformedModule("the WebAssembly module is malformed: bytes follow the end of a function", field="module")
+    if has_legacy_try:  # only now, because a damaged byte would have upset the nesting
+        raise MalformedModule(
+            "the module uses legacy exception handling (try and catch), which is not supported",
+            field="module",
+            fix="convert it with wasm-opt --translate-to-exnref, or build it with -mllvm -wasm-use-legacy-eh=false",
+        )
     return deepest - 1
 
 
-def _step_over_catches(reader: Reader) -> None:
+def _step_over_block_type(reader: Reader) -> None:
+    if reader.is_extended and reader.data.startswith((b"\x63", b"\x64"), reader.at):
+        reader.byte()
     reader.wide_number()
+
+
+def _step_over_legacy(reader: Reader, opcode: int) -> int:
+    """Move past the operand of an instruction of legacy exceptions, and return how it changes the depth."""
+    if opcode != _CATCH_ALL:
+        _step_over_block_type(reader)
+    return {_TRY: 1, _DELEGATE: -1}.get(opcode, 0)
+
+
+def _step_over_address(reader: Reader) -> None:
+    if reader.number() & _NAMES_MEMORY and reader.is_extended:
+        reader.number()
+    reader.wide_number()
+
+
+def _step_over_catches(reader: Reader) -> None:
+    _step_over_block_type(reader)
     for _ in range(reader.count()):
         if reader.byte() < 2:  # `catch` and `catch_ref` name a tag before their label
             reader.number()
@@ -157,12 +210,21 @@ def _step_over(reader: Reader, opcode: int) -> None:
         for _ in range(reader.count() + 1):
             reader.number()
     elif opcode == _SELECT_TYPED:
-        reader.skip(reader.count())
+        for _ in range(reader.count()):
+            reader.value_type()
     elif opcode == _BULK:
         for _ in range(_BULK_OPERANDS.get(reader.number(), 0)):
             reader.number()
     elif opcode == _SIMD:
         _step_over_simd(reader)
+    elif reader.is_extended and opcode == _GC:
+        for _ in range(GC_OPERANDS.get(reader.number(), 0)):
+            reader.wide_number()
+    elif reader.is_extended and opcode == _ATOMIC:
+        if reader.number() == _ATOMIC_FENCE:
+            reader.byte()
+        else:
+            _step_over_address(reader)
     else:
         raise MalformedModule(f"the module uses opcode 0x{opcode:02x}, which is not allowed", field="module")
 
@@ -172,8 +234,7 @@ def _step_over_simd(reader: Reader) -> None:
     if operation > _SIMD_LAST:
         raise MalformedModule(f"the module uses vector operation {operation}, which is not allowed", field="module")
     if operation <= 11 or 84 <= operation <= 93:
-        reader.number()
-        reader.wide_number()
+        _step_over_address(reader)
     if operation in (12, 13):
         reader.skip(16)
     elif 21 <= operation <= 34 or 84 <= operation <= 91:

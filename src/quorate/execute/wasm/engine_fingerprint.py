@@ -3,6 +3,10 @@
 Members can vote together only if results and fuel are equal, and the version of wasmtime does not say whether they are.
 So any build that shows all of these vectors has the released name. Any other is named by a digest of what it showed.
 `scripts/engine_vectors.py` has the sources of the programs.
+
+The second engine gives those programs the same ends, so it keeps that name, and votes with released engines. What it
+adds is a capability, which a build has if it shows the vectors of `behaviour_2.json` too. Their sources are in
+`scripts/engine_2_vectors.py`.
 """
 
 from __future__ import annotations
@@ -18,10 +22,11 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import UserError
 from quorate.execute.engine import PURE, UNRELEASED, Engine, Limits, Module, Task
 from quorate.execute.wasm.wasi import meter
-from quorate.model.program import GIVEN
+from quorate.model.program import FIRST_ENGINE, GIVEN
 from quorate.model.units import MIB
 
 FILE = Path(__file__).with_name("behaviour.json")
+SECOND_FILE = FILE.with_name("behaviour_2.json")
 RUN_MS = 120_000
 """Generous, because a vector that runs out of time on a busy machine would cost the provider its name."""
 
@@ -36,6 +41,7 @@ class EngineVector(msgspec.Struct, frozen=True, omit_defaults=True):
     world: bytes = b""
     fuel: int = 10**7
     given: tuple[str, ...] = GIVEN
+    engine: int = FIRST_ENGINE
 
 
 class EngineVectors(msgspec.Struct, frozen=True):
@@ -59,9 +65,15 @@ def released_vectors() -> EngineVectors:
     return msgspec.json.decode(FILE.read_bytes(), type=EngineVectors)
 
 
-async def behaviour_of(engine: Engine) -> Behaviour:
-    """Runs all vectors. `engine` is started."""
-    known = released_vectors()
+@cache
+def read_second_vectors() -> EngineVectors:
+    """Return the vectors of the second engine. Their name is its capability."""
+    return msgspec.json.decode(SECOND_FILE.read_bytes(), type=EngineVectors)
+
+
+async def behaviour_of(engine: Engine, known: EngineVectors | None = None) -> Behaviour:
+    """Runs the `known` vectors, by default the released ones. `engine` is started."""
+    known = known or released_vectors()
     ends = await ends_on(engine, known)
     differing = [name for name, end in known.ends.items() if ends[name] != end]
     if not differing:
@@ -86,7 +98,7 @@ def _task(name: str, vector: EngineVector, modules: Mapping[str, bytes]) -> Task
         entry=vector.entry,
         stdin=vector.stdin,
         world=vector.world,
-        limits=Limits(memory_bytes=2 * MIB, fuel=vector.fuel, run_ms=RUN_MS, output_bytes=MIB),
+        limits=Limits(memory_bytes=2 * MIB, fuel=vector.fuel, run_ms=RUN_MS, output_bytes=MIB, engine=vector.engine),
         given=vector.given,
         dependencies=tuple(dependencies),
         started_ms=1_767_225_600_000,

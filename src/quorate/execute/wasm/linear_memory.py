@@ -5,10 +5,10 @@ whether the memory limit caused a later trap. This code handles the growth itsel
 for more than its limit. `host_failed` says that this machine could not provide what the limit allows; the run is then a
 failure and not a vote.
 
-In a program of several modules, each module can have its own memory. The limit holds for all of them together. Their
-declared minimums are reserved before any module runs, so that no start function can use them up. The engine asks
-for one more memory, the heap of thrown values, which the same limit bounds. It does so before it makes the memory of
-the module. So the newest memory is the program's `own`, also in a start function; later its export says which it is.
+Each module of a program can have memories. The limit holds for all of them together. Their declared minimums are
+reserved before any module runs, so that no start function can use them up. The engine asks for one more memory, the
+heap of thrown and collected values, which the same limit bounds. It does so before it makes the memories of the module,
+in their order. So the program's `own` memory is known by its distance from the newest, also in a start function.
 
 Layout of each: one private mapping, [guard | reserved | guard], inaccessible at first; the guest's pages become
 readable and writable as it grows. The engine elides bounds checks on the strength of the sizes it asked for, so they
@@ -86,6 +86,7 @@ class LinearMemories:
         self.host_failed = False
         self.will_be_covered = False
         self.own: Region | None = None
+        self.memories_after_own = 0
 
     def create(self, minimum: int, reserved: int, guard: int) -> int:
         """Maps a new memory of `minimum` bytes, set aside by `begin`, and returns its handle."""
@@ -100,7 +101,7 @@ class LinearMemories:
             raise MemoryRefused("the host has no address space left")
         self._serial += 1
         region = self._regions[self._serial] = Region(base, total, guard)
-        self.own = region
+        self.own = self._regions.get(self._serial - self.memories_after_own, region)
         self._commit(region, minimum)
         if self.will_be_covered and 0 < minimum == self._spare_bytes:
             self._spare_bytes = 0

@@ -145,6 +145,12 @@ def _check_import(item: Import, digest: Digest, exporter: Outline, field: str) -
         raise UnlinkedImport(
             f"{import_name(digest)[:23]} does not export a function {name!r}", field=field, fix=f"it exports {shown}"
         )
+    if item.name in exporter.unlinkable:
+        raise UnlinkedImport(
+            f"{name} of {import_name(digest)[:23]} has a type that only that module defines",
+            field=field,
+            fix="export it with a plain function type",
+        )
     if exported != item.signature:
         raise UnlinkedImport(
             f"{name} of {import_name(digest)[:23]} is imported as {item.signature}, which is not its type",

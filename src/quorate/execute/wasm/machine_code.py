@@ -12,6 +12,7 @@ import msgspec
 from quorate.execute import linux_calls
 from quorate.execute.wasm.sections import Outline
 from quorate.files.user_cache import forbids_execution
+from quorate.model.program import FIRST_ENGINE
 
 CODE = "code"
 """The name of this file among those that a prepared worker inherits."""
@@ -22,7 +23,10 @@ _COPY_BYTES = 1 << 30
 
 def trailer_of(outline: Outline) -> bytes:
     """What stands between the code and the MAC."""
-    encoded = msgspec.msgpack.encode(outline)
+    fields = tuple(outline)
+    if outline.engine == FIRST_ENGINE:  # earlier releases share the caches, and know only these fields
+        fields = fields[: Outline._fields.index("engine")]
+    encoded = msgspec.msgpack.encode(fields)
     return encoded + len(encoded).to_bytes(_SIZE_BYTES, "little")
 
 
@@ -46,7 +50,7 @@ def outline_in(descriptor: int, has_functions: bool = True) -> Outline:
     try:
         encoded = os.pread(descriptor, min(size, end), end - size)
         if not has_functions:
-            fields = zip(Outline._fields, msgspec.msgpack.decode(encoded, type=list[msgspec.Raw]), strict=True)
+            fields = zip(Outline._fields, msgspec.msgpack.decode(encoded, type=list[msgspec.Raw]), strict=False)
             encoded = msgspec.msgpack.encode([() if name in ("functions", "bodies") else raw for name, raw in fields])
         return msgspec.msgpack.decode(encoded, type=Outline)
     except msgspec.MsgspecError as fault:

@@ -14,7 +14,7 @@ from quorate.execute.wasm.settings import COMPACT_SETTINGS, HOST_SETTINGS, MAX_W
 from quorate.model.units import MIB
 
 
-def engine_with(creator: Any, settings: Mapping[str, Any]) -> wasmtime.Engine:
+def engine_with(creator: Any, settings: Mapping[str, Any], *, is_parallel: bool = False) -> wasmtime.Engine:
     """An engine that gets its memory from `creator`. The caller keeps `creator` for as long as the engine."""
     config = wasmtime.Config()
     # No guest runs on this stack, but the process aborts if it is smaller than the stack of WebAssembly.
@@ -22,6 +22,7 @@ def engine_with(creator: Any, settings: Mapping[str, Any]) -> wasmtime.Engine:
     compact = {} if address_space_is_wide() else COMPACT_SETTINGS
     for name, value in {**settings, **HOST_SETTINGS, **compact}.items():
         setattr(config, name, value)
+    config.parallel_compilation = is_parallel
     bindings.wasmtime_config_host_memory_creator_set(config.ptr(), ctypes.byref(creator))
     return wasmtime.Engine(config)
 

@@ -1,7 +1,8 @@
 """The settings of wasmtime, and the name of the machine code that they lead to.
 
 The settings make outcomes repeatable. Fuel and NaN canonicalisation are on, and relaxed SIMD is in its deterministic
-form. Exceptions are on for programs and off for contracts. Threads, shared memory and other recent proposals are off.
+form. Exceptions are on for programs and off for contracts. The second engine adds the other features that wasmtime
+enables by default. Shared memory stays off, so no second thread can exist.
 """
 
 from __future__ import annotations
@@ -47,6 +48,16 @@ SETTINGS: dict[str, Any] = {
     "wasm_wide_arithmetic": False,
     "wasm_custom_page_sizes": False,
 }
+SECOND_FEATURES = {
+    "wasm_threads": True,  # only the atomic instructions
+    "wasm_memory64": True,
+    "wasm_multi_memory": True,
+    "wasm_function_references": True,
+    "wasm_gc": True,
+    "wasm_wide_arithmetic": True,
+}
+"""These switches only decide which modules are valid. They change no machine code, and an engine that has them loads
+the code of one that lacks them."""
 CONTRACT_SETTINGS = {**SETTINGS, "max_wasm_stack": 512 * KIB, "wasm_exceptions": False, "gc_support": False}
 HOST_SETTINGS: dict[str, Any] = {"parallel_compilation": False, "epoch_interruption": False, "memory_init_cow": False}
 """These settings do not change outcomes. Copy-on-write images are off, because the engine aborts if it uses one with a

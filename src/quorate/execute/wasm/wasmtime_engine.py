@@ -14,6 +14,9 @@ How a run ends. Votes depend on these rules, so they are part of the engine's be
   then). At any other trap wasmtime has the fuel in a register. With `bills_crashes_by_use`, `crash_fuel` finds the
   bill by repeating the run. Without it, such a trap is billed the whole budget.
 * Thrown values count towards the memory limit. One that nothing catches ends the run as `uncaught_exception`.
+* The traps of the second engine have the nearest of the released statuses, and the last line of the log names them.
+* All memories and the heap of garbage collection count together. That heap doubles when it grows, and half of it is
+  kept free for copying. Collections cost no fuel, so only the time limit bounds them.
 * Stack overflow depends on the compiler, so it is a failure and no vote.
 
 Host facts that shaped this file (each has a test in tests/hostile): wasmtime aborts the process when `max_wasm_stack`
@@ -38,6 +41,7 @@ from wasmtime import _ffi
 from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
 from quorate.execute.wasm import import_policy, settings
+from quorate.execute.wasm.admission import admit_module, describe_invalid, validate
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.crash_fuel import find_crash_bill
@@ -54,11 +58,13 @@ from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, PRICES, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
 from quorate.execute.wasm.wasi_linker import WasiImports
+from quorate.model.program import FIRST_ENGINE
 from quorate.model.trap import RunStatus
 from quorate.model.units import Digest
 
 TABLE_ELEMENTS_MAX = GUARD_DEFAULT.table_elements
 TABLES_MAX = GUARD_DEFAULT.tables
+MEMORIES_MAX = GUARD_DEFAULT.memories
 
 _TRAPS = {
     "OUT_OF_FUEL": RunStatus.OUT_OF_FUEL,
@@ -72,7 +78,21 @@ _TRAPS = {
     "BAD_SIGNATURE": RunStatus.INDIRECT_CALL,
     "NULL_REFERENCE": RunStatus.UNCAUGHT_EXCEPTION,
     "STACK_OVERFLOW": RunStatus.NATIVE_STACK_OVERFLOW,
+    "CAST_FAILURE": RunStatus.UNCAUGHT_EXCEPTION,
+    "ARRAY_OUT_OF_BOUNDS": RunStatus.OUT_OF_BOUNDS,
+    "HEAP_MISALIGNED": RunStatus.OUT_OF_BOUNDS,
+    "ALLOCATION_TOO_LARGE": RunStatus.MEMORY_LIMIT,
+    "ATOMIC_WAIT_NON_SHARED_MEMORY": RunStatus.NOT_GIVEN,
 }
+_REMARKS = {
+    "NULL_REFERENCE": "the program used a null reference",
+    "CAST_FAILURE": "the program cast a reference to a type that it does not have",
+    "ARRAY_OUT_OF_BOUNDS": "the program accessed an array out of its bounds",
+    "HEAP_MISALIGNED": "the program used an atomic instruction on a misaligned address",
+    "ALLOCATION_TOO_LARGE": "the program allocated an array that no memory limit can hold",
+    "ATOMIC_WAIT_NON_SHARED_MEMORY": "the program waited for another thread, but a job has only one",
+}
+"""What the second engine adds to the log. Members vote on the log, so these sentences never change."""
 _CAUSES = {"thrown Wasm exception": RunStatus.UNCAUGHT_EXCEPTION, "GC heap out of memory": RunStatus.MEMORY_LIMIT}
 """Ends without a trap code, by the start of the last line of their message."""
 _MEMORY_TRAPS = (RunStatus.UNREACHABLE, RunStatus.OUT_OF_BOUNDS, RunStatus.UNCAUGHT_EXCEPTION)
@@ -185,28 +205,20 @@ def wat_to_wasm(text: str) -> bytes:
 
 def validate_alone(module: bytes) -> None:
     """Checks a module that is not going to run here, so no guard applies. Raises MalformedModule."""
-    config = wasmtime.Config()
-    for name, value in settings.SETTINGS.items():
-        if name.startswith("wasm_"):
-            setattr(config, name, value)
-    config.parallel_compilation = False
-    with wasmtime.Engine(config) as engine:
-        try:
-            wasmtime.Module.validate(engine, module)
-        except wasmtime.WasmtimeError as fault:
-            raise _malformed(fault) from None
+    validate(module, settings.SETTINGS)
 
 
 class WasmtimeEngine:
-    """Compiles modules and runs tasks. Not thread-safe: one guest at a time."""
+    """Compiles modules and runs tasks. Not thread-safe: one guest at a time. If it `is_parallel`, its compilations
+    start threads, and the process must never fork."""
 
-    def __init__(self, guard: GuardLimits = GUARD_DEFAULT) -> None:
+    def __init__(self, guard: GuardLimits = GUARD_DEFAULT, *, is_parallel: bool = False) -> None:
         self.guard = guard
         self.version = engine_version()
         self.artefact_kind = settings.artefact_kind()
         self._memory = LinearMemories()
         self._creator = creator_of(self._memory)
-        self._engine = engine_with(self._creator, settings.CONTRACT_SETTINGS if guard.contract else settings.SETTINGS)
+        self._engine = engine_with(self._creator, _choose_settings(guard), is_parallel=is_parallel)
         self._wasi = WasiImports()
         self._is_fuel_stale = False
         """Whether the last run ended at a trap for which the engine has not stored its fuel."""
@@ -231,30 +243,36 @@ class WasmtimeEngine:
 
     def validate(self, module: bytes) -> Outline:
         """Checks `module` without compiling it. Raises TooLarge, NotWasm or MalformedModule."""
-        outline = inspect(module, self.guard)
-        try:
-            wasmtime.Module.validate(self._engine, module)
-        except wasmtime.WasmtimeError as fault:
-            raise _malformed(fault) from None
+        outline = self.read_outline(module)
+        if self.guard.engine == FIRST_ENGINE:
+            try:
+                wasmtime.Module.validate(self._engine, module)
+            except wasmtime.WasmtimeError as fault:
+                raise describe_invalid(fault) from None
         return outline
 
-    def compile(self, module: bytes) -> CompiledProgram:
+    def read_outline(self, module: bytes) -> Outline:
+        """Return the outline of a module that passes the guard. With a choice of engines, that takes a validation."""
+        if self.guard.engine == FIRST_ENGINE:
+            return inspect(module, self.guard)
+        return admit_module(module, self.guard)
+
+    def compile(self, module: bytes, outline: Outline | None = None) -> CompiledProgram:
         """Compiles a module. This may take long, so the caller must watch the time and kill this process if needed.
-        Raises TooLarge, NotWasm or MalformedModule."""
-        outline = inspect(module, self.guard)
+        Pass its `outline` if it was read before. Raises TooLarge, NotWasm or MalformedModule."""
+        outline = outline or self.read_outline(module)
         # Joining changes the fuel for filling the memory, and the cycles of a contract are fixed.
         code = module if self.guard.contract else joined(module)
         try:
             return self._program(outline, wasmtime.Module(self._engine, code))
         except wasmtime.WasmtimeError as fault:
-            raise _malformed(fault) from None
+            raise describe_invalid(fault) from None
 
     def load(self, module: bytes, artefact: bytes) -> CompiledProgram:
         """Like `compile`, but loads an artefact of this engine. The artefact is native code that nothing checks again,
         so the caller must have verified it.
         """
-        outline = inspect(module, self.guard)
-        return self._program(outline, wasmtime.Module.deserialize(self._engine, artefact))
+        return self._program(self.read_outline(module), wasmtime.Module.deserialize(self._engine, artefact))
 
     def map(self, descriptor: int, has_functions: bool = True) -> CompiledProgram:
         """Like `load`, for a verified file of the compiler process. It opens the file, so it works only before the jail
@@ -301,6 +319,7 @@ class WasmtimeEngine:
         together, and HostFault if this machine fails.
         """
         import_policy.admit(program.outline, task)
+        _require_engine(task, program, *dependencies.values())
         return self.run_admitted(self.link(program, task.digest, dependencies), task, world)
 
     def run_each(
@@ -315,6 +334,7 @@ class WasmtimeEngine:
         run."""
         longest = max(inputs, key=len, default=b"")
         import_policy.admit(program.outline, msgspec.structs.replace(task, stdin=longest))
+        _require_engine(task, program, *dependencies.values())
         linked = self.link(program, task.digest, dependencies)
         for stdin in inputs:
             yield self.run_admitted(linked, msgspec.structs.replace(task, stdin=stdin), world)
@@ -363,14 +383,17 @@ class WasmtimeEngine:
         """A new store. The one before it must be closed."""
         self._memory.begin(memory_bytes, program.memory_bytes_min)
         store, parts = FuelStore(self._engine), 1 + len(program.libraries)
-        store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=parts)
+        store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=MEMORIES_MAX)
         return store
 
     def _pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> RunEnd:
         try:
             output = self._call_pure(store, program, task)
         except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
-            return self._trapped(store, trap, task.limits)
+            ended = self._trapped(store, trap, task.limits)
+            if remark := _explain_trap(trap, task.limits):
+                return msgspec.structs.replace(ended, log=f"quorate: {remark}\n".encode()[: task.limits.log_bytes])
+            return ended
         except _Stop as stop:
             return _within(task.limits, RunEnd(self._blame_memory(stop.status), _used(store, task.limits)))
         return _within(task.limits, RunEnd(RunStatus.SUCCESS, _used(store, task.limits), output))
@@ -415,6 +438,8 @@ class WasmtimeEngine:
             ended = _within(task.limits, RunEnd(status, _used(store, task.limits), exit_code=code))
         except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
             ended = self._trapped(store, trap, task.limits)
+            if session.ending is None:
+                session.hint = _explain_trap(trap, task.limits) or session.hint
         except GuestStopped as stop:
             ended = session.stop(stop)
         if session.ending is not None:  # a call has ended the run before the trap, and has counted its fuel
@@ -436,8 +461,11 @@ class WasmtimeEngine:
             alive[digest] = self._instance(store, library, alive)
             if library.outline.function_named("_initialize") == import_policy.NOTHING:
                 call_export(store, alive[digest], "_initialize", (), 0)
+        kind, index = program.outline.exports.get("memory", ("", 0))
+        if kind == "memory":  # a start function may call the host before the export can be looked up
+            self._memory.memories_after_own = program.outline.memories - 1 - index
         instance = self._instance(store, program, alive)
-        if self._memory.count > 1 and program.outline.exports.get("memory", ("", 0))[0] == "memory":
+        if self._memory.count > 1 and kind == "memory":
             data = bindings.wasmtime_memory_data(store._context(), raw_export(store, instance, "memory").of.memory)
             self._memory.choose(ctypes.addressof(data.contents))
         return instance
@@ -496,9 +524,30 @@ def _within(limits: Limits, ended: RunEnd) -> RunEnd:
     return ended if ended.fuel_used <= limits.fuel else RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
 
 
-def _malformed(fault: wasmtime.WasmtimeError) -> MalformedModule:
-    lines = [line.strip() for line in str(fault).splitlines() if line.strip()]
-    return MalformedModule(f"the module does not validate: {lines[-1][:200] if lines else 'no reason'}", field="module")
+def _choose_settings(guard: GuardLimits) -> Mapping[str, Any]:
+    if guard.contract:
+        return settings.CONTRACT_SETTINGS
+    if guard.engine == FIRST_ENGINE:
+        return settings.SETTINGS
+    return settings.SETTINGS | settings.SECOND_FEATURES
+
+
+def _require_engine(task: Task, *programs: CompiledProgram) -> None:
+    """Raise MalformedModule if a module needs a newer engine than the job names. Its other members may lack that."""
+    if any(program.outline.engine > task.limits.engine for program in programs):
+        raise MalformedModule(
+            "the module needs the second WebAssembly engine, but its job names the first",
+            field="module",
+            fix="submit it with the command or the Python package of Quorate 0.6.0 or later",
+        )
+
+
+def _explain_trap(trap: Exception, limits: Limits) -> str:
+    """Return a sentence for a trap that has no status of its own, or an empty text."""
+    code = trap.trap_code if isinstance(trap, wasmtime.Trap) else None
+    if code is None or limits.engine == FIRST_ENGINE:
+        return ""
+    return _REMARKS.get(code.name, "")
 
 
 def _signed_32(value: int) -> int:

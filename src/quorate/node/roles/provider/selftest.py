@@ -22,12 +22,12 @@ from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
 from quorate.execute.machine_memory import memory_for_a_guest, power_of_two_in, round_memory
 from quorate.execute.parties.task import RUNS_PLANS
-from quorate.execute.wasm.engine_fingerprint import behaviour_of
+from quorate.execute.wasm.engine_fingerprint import behaviour_of, read_second_vectors
 from quorate.model.buying import FIRM
 from quorate.model.device_profiles import profile_named
 from quorate.model.network import LIMITS_MAX
 from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
-from quorate.model.program import TIER_LIMITS
+from quorate.model.program import RUNS_SECOND_ENGINE, TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.build_manifest import own_build
@@ -89,7 +89,7 @@ def _known() -> list[KnownProgram]:
 
 def tested_words() -> tuple[str, ...]:
     """All capabilities that have a self-test."""
-    return (*(known.word for known in _known()), *(f"tier:{tier}" for tier in TIER_LIMITS))
+    return (*(known.word for known in _known()), RUNS_SECOND_ENGINE, *(f"tier:{tier}" for tier in TIER_LIMITS))
 
 
 async def measured_offer(
@@ -156,6 +156,11 @@ async def _capabilities(engine: Engine) -> tuple[list[str], tuple[str, ...]]:
             shown.append(known.word)
         else:
             log.error("self-test of %s ended as %s: not offered", known.word, execution.status)
+    _, differences = await behaviour_of(engine, read_second_vectors())
+    if differences:
+        log.error("self-test of %s failed, because %s: not offered", RUNS_SECOND_ENGINE, differences[0])
+    else:
+        shown.append(RUNS_SECOND_ENGINE)
     return shown, layers
 
 

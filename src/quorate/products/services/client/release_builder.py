@@ -14,11 +14,13 @@ from msgspec.structs import replace
 
 from quorate.client.drafting.input_sources import content_of, module_of
 from quorate.client.drafting.toolchains import built
+from quorate.client.drafting.wasm_programs import outline_of
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import (
     ContradictoryOptions,
     InvalidField,
     MalformedBytes,
+    MalformedModule,
     QuorateError,
     TooLarge,
     UnreadableFile,
@@ -27,14 +29,12 @@ from quorate.errors import (
 )
 from quorate.execute.engine import COMMAND
 from quorate.execute.runtimes.published import runtime_named
-from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
-from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.import_policy import check_program
 from quorate.files.file_formatting import some
 from quorate.files.script_source import PYTHON_2_FIX
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.model.codec import decode, encode
-from quorate.model.program import NATIVE
+from quorate.model.program import FIRST_ENGINE, NATIVE
 from quorate.model.service_release import EDITION, NATIVE_EDITION, NATIVE_FUEL, RUN_MS_DEFAULT, TICK_MS_MIN, Release
 from quorate.model.units import MIB, Fuel, Millis
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
@@ -487,7 +487,14 @@ def _found(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Fou
         )
     is_source = path.is_dir() or path.suffix.lower() in (".go", ".rs")
     module = _built(path, note) if is_source else module_of(path, "program")
-    check_program(inspect(module, GUARD), COMMAND)
+    outline = outline_of(module, "program")
+    if outline.engine != FIRST_ENGINE:
+        raise MalformedModule(
+            "the module uses garbage collection, atomics or another feature that only jobs can use, and no service",
+            field="program",
+            fix="build it with the features of WebAssembly 2.0",
+        )
+    check_program(outline, COMMAND)
     return _Found("wasi", MODULE_NAME, _files(folder, ASSETS if is_source else (), left_out) | {MODULE_NAME: module})
 
 

@@ -21,6 +21,7 @@ from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Tas
 from quorate.execute.runtimes.mapped import FONTS_FOLDER, fonts_path, library_of
 from quorate.execute.runtimes.published import IMAGE, runtime_of
 from quorate.execute.wasm import import_policy
+from quorate.execute.wasm.compile_limits import FIRST
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.memory_reset import MemoryImage
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
@@ -80,7 +81,7 @@ class AppMachine(WasmtimeEngine):
     machine before the jail stands."""
 
     def __init__(self, release: Release, files: Mapping[str, int], pieces: Pieces) -> None:
-        super().__init__()
+        super().__init__(FIRST)  # the hosts of a service may be of any release
         self._release, self.pieces = release, pieces
         self._code = self.map(files[CODE], has_functions=release.kind == "wasi") if CODE in files else None
         self._store: wasmtime.Store | None = None

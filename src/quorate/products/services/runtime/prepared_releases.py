@@ -23,6 +23,7 @@ from quorate.execute.runtimes.published import IMAGE, PublishedRuntime, runtime_
 from quorate.execute.runtimes.store import RuntimeStore, opened, parts_of
 from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles
 from quorate.hosting.merkle_dag import Pieces
+from quorate.model.program import FIRST_ENGINE
 from quorate.model.service_release import Release
 from quorate.model.units import KIB, MIB
 from quorate.products.services.runtime.fork_server import COMMAND
@@ -63,7 +64,7 @@ class AppStore:
     def __init__(self, settings: PoolSettings, runtimes: RuntimeStore, artefacts: ArtefactStore | None) -> None:
         self.settings, self._runtimes = settings, runtimes
         self.forker = ForkServer(COMMAND, dict(settings.environment))
-        self._modules = Preparations(settings, artefacts, None)
+        self._modules = Preparations(settings._replace(engine=FIRST_ENGINE), artefacts, None)
         self._apps: FIFOCache[Release, PreparedApp] = FIFOCache(RELEASES_KEPT)
         self._opened: dict[str, PreparedFiles] = {}
 
