@@ -478,7 +478,7 @@ def wrapped(code: str) -> tuple[str, ...]:
 
 async def test_a_missing_layer_is_refused_by_name_and_leaves_nothing():
     no_filter = (
-        "from quorate.execute import worker_jail; worker_jail._filter_calls = lambda: False;"
+        "from quorate.execute import worker_jail; worker_jail._filter_calls = lambda **_: False;"
         "worker_jail._restrict_files = lambda: False;"
         "import quorate.execute.worker as worker; worker.main()"
     )
