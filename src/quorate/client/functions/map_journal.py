@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated, BinaryIO
+from typing import Annotated, BinaryIO, Generic, Protocol, TypeVar
 
 import msgspec
 
@@ -18,30 +18,43 @@ KEPT_S = 7 * 24 * 3_600
 
 class JournalEntry(msgspec.Struct, frozen=True):
     """`part` is a digest of code, files and calls. Its job has the client key `key`, and so many `chunks`: 0 if each
-    call is an element. It `is_shrunk` if low credits have cut its fuel."""
+    call is an element. It `is_shrunk` if low credits have cut its fuel. With `--each`, a part is one file,
+    and `element` is its place in the job."""
 
     part: str
     key: str
     chunks: Annotated[int, msgspec.Meta(ge=0)]
     is_native: bool = False
     is_shrunk: bool = False
+    element: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
-class MapJournal:
-    """A file with a line for each job. `earlier` has those of an interrupted run, by their parts."""
+class _OfPart(Protocol):
+    @property
+    def part(self) -> str: ...
 
-    def __init__(self, path: Path) -> None:
+
+_Entry = TypeVar("_Entry", bound=_OfPart)
+
+
+class Journal(Generic[_Entry]):
+    """A file with a line for each entry. `earlier` has the last entry of each part that an earlier run has written.
+
+    Journals in the same directory are removed if nobody has written to them for `kept_s`.
+    """
+
+    def __init__(self, path: Path, entry_type: type[_Entry], kept_s: int) -> None:
         self._path = path
-        self._unwritten: list[JournalEntry] = []
+        self._unwritten: list[_Entry] = []
         self._file: BinaryIO | None = None
-        self.earlier: dict[str, JournalEntry] = {}
+        self.earlier: dict[str, _Entry] = {}
         for other in path.parent.glob("*"):
             with contextlib.suppress(FileNotFoundError):
-                if other.stat().st_mtime < time.time() - KEPT_S:
+                if other.stat().st_mtime < time.time() - kept_s:
                     other.unlink()
         for line in self._abandoned_lines():
             with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):  # a kill may cut a line
-                entry = msgspec.json.decode(line, type=JournalEntry)
+                entry = msgspec.json.decode(line, type=entry_type)
                 self.earlier[entry.part] = entry
 
     def _abandoned_lines(self) -> list[bytes]:
@@ -68,7 +81,7 @@ class MapJournal:
             self.add()
             yield
 
-    def add(self, *entries: JournalEntry) -> None:
+    def add(self, *entries: _Entry) -> None:
         self._unwritten += entries
         if self._file is None or self._file.closed:
             return
@@ -82,3 +95,10 @@ class MapJournal:
         self.earlier.clear()
         self._unwritten.clear()
         self._path.unlink(missing_ok=True)
+
+
+class MapJournal(Journal[JournalEntry]):
+    """The jobs that were submitted."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path, JournalEntry, KEPT_S)

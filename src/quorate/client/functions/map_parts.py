@@ -12,12 +12,10 @@ import os
 import secrets
 import sys
 import time
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median_high
-from typing import NamedTuple
 
 from quorate import errors
 from quorate.api.error_codes import error_named
@@ -29,12 +27,14 @@ from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_names import find_journal, name_part, released_part_names
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.options import FunctionOptions
+from quorate.client.functions.part_window import CHUNKS_MIN, Part, PartWindow, StartedPart, can_give_result
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.local.local_run import run_here
-from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.chunk_ends import CallRun, runs_of_chunk
+from quorate.client.results.result import Result
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.private import replace_file, world_error
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
@@ -42,35 +42,21 @@ from quorate.node.config import home_folder
 from quorate.node.deployment.processes import recorded
 
 PART_CALLS = 2_048
-CHUNKS_MIN, CHUNKS_MAX = 2, 256
+CHUNKS_MAX = 256
 FEW_CALLS = 50
 SPLIT_INTO = 8
 """So many chunks replace one that has died whole."""
-PARTS_PER_COHORT, RUNNING_MAX = 2, 32
-LOST_MAX = 3
-"""After so many parts without a result, no further one is paid for."""
-LOOK_S = 0.5
-LASTING_REFUSALS = (errors.ResultGone, errors.MissingKey, errors.WrongKey, errors.UnknownBlob, errors.TooLarge)
 
 
-class Part(NamedTuple):
-    places: Sequence[int]
-    chunks_min: int = CHUNKS_MIN
-    is_second_try: bool = False
+@dataclass(frozen=True, eq=False, kw_only=True)
+class StartedCalls(StartedPart):
+    """A part of a map, with the options that it was started with and the number of its chunks."""
 
-
-@dataclass(frozen=True, eq=False)
-class StartedPart:
-    """`job` is empty on this machine. `resumed` is its entry, if an interrupted run has sent it."""
-
-    part: Part
-    draft: Draft
     options: FunctionOptions
     chunks: int
-    job: str = ""
-    resumed: JournalEntry | None = None
 
 
+CallRuns = tuple[dict[int, CallRun], int]
 OnRuns = Callable[[dict[int, CallRun], RunRecord, Draft], None]
 
 
@@ -82,43 +68,33 @@ def parts_of(places: Sequence[int], asked: int | None) -> list[Part]:
     return [Part(places[calls * at // count : calls * (at + 1) // count]) for at in range(count)]
 
 
-class MapParts:
+class MapParts(PartWindow[StartedCalls, CallRuns]):
     """Gives the runs of each part to `on_runs`, and appends each job to `jobs`. `lost` has the error of each call whose
     job gave no result. Between two steps it holds no connection, thread or lock."""
 
     def __init__(
         self, calls: PackedCalls, places: Sequence[int], options: FunctionOptions, jobs: list[str], on_runs: OnRuns
     ) -> None:
-        self.lost: dict[int, errors.QuorateError] = {}
-        self.running: list[StartedPart] = []
-        self.ended_calls = 0
+        parts = parts_of(places, options.parts)
+        super().__init__(parts, MapProgress(calls.name, len(places), has_parts=len(parts) > 1))
+        self.jobs = jobs
         self._calls = calls
         self._places = places
         self._largest = max(places, key=lambda place: len(calls.inputs[place]))
-        self._jobs = jobs
         self._on_runs = on_runs
-        self._waiting = deque(parts_of(places, options.parts))
-        self.has_parts = len(self._waiting) > 1
         self._drafts = CallDrafts(calls, places, options)
-        self._reruns = RunAllowance(options.budget, options.files, options.dirs)
-        self._progress = MapProgress(calls.name, len(places), has_parts=self.has_parts)
-        self._slots: list[int] = []
+        self._reruns = RunAllowance(options.budget, options.files, options.dirs, self._paid_micro)
         self._shared_cores = 0
         """The cores of this machine if all providers run on it, and otherwise 0."""
-        self._running_max = 1
         self._resumable: dict[str, tuple[JournalEntry, str]] = {}
         self._has_resumed = False
-        self._stopped_by: errors.QuorateError | None = None
         self._journal: MapJournal | None = None
         self._receipts = _made_folder(options.receipts) if options.receipts else None
+        self._waits_for_payment = bool(self._receipts)
 
     @property
     def options(self) -> FunctionOptions:
         return self._drafts.options
-
-    @property
-    def is_over(self) -> bool:
-        return not (self._waiting or self.running)
 
     def begin(self) -> None:
         """A single job that nobody waits for is in no journal: the program may have meant to leave it behind."""
@@ -137,8 +113,7 @@ class MapParts:
                 self._start_some(compute)
 
     def _observe_providers(self, compute: Quorate) -> None:
-        ready = [one for one in compute.providers().providers if one.state == "ready"]
-        self._slots = [one.slots for one in ready]
+        ready = self._find_ready_providers(compute)
         local_names = {process.name for process in recorded(home_folder(self.options.home or ""))}
         if ready and all(one.name in local_names for one in ready):
             self._shared_cores = os.cpu_count() or 0
@@ -148,7 +123,7 @@ class MapParts:
         keyring = keyring_of(home_folder(self.options.home or ""))
         self._journal = MapJournal(find_journal(keyring.folder / "maps", sources, self._calls.inputs, self.options))
         for entry in self._journal.earlier.values():
-            if (job := keyring.job_under(entry.key)) and _can_give_result(compute, job.hex()):
+            if (job := keyring.job_under(entry.key)) and can_give_result(compute, job.hex()):
                 self._resumable[entry.part] = entry, job.hex()
                 self._drafts.is_native = entry.is_native
 
@@ -195,21 +170,6 @@ class MapParts:
 
     # Starting ---------------------------------------------------------------------------------------------------------
 
-    def _start_some(self, compute: Quorate) -> None:
-        if self._stopped_by:
-            self._drop_waiting(self._stopped_by)
-        try:
-            while self._waiting and len(self.running) < self._running_max and (started := self._start(compute)):
-                self.running.append(started)
-                self._jobs.append(started.job)
-                self._waiting.popleft()
-        except (errors.UserError, errors.JobError) as fault:
-            if self.running:  # their ends free credits and quotas
-                return
-            if not self.ended_calls:
-                raise
-            self._drop_waiting(fault)
-
     def _next(self, compute: Quorate | None) -> tuple[Part, EmptyDraft, list[bytes]]:
         """The first waiting part. It is halved until a job has room for its arguments."""
         slots = min(CHUNKS_MAX, median_high(self._slots or [slots_default()]))
@@ -255,16 +215,14 @@ class MapParts:
         """What is paid and what is held never exceed the user's budget."""
         if self.options.budget is None:
             return None
-        bound = sum(filter(None, self._reruns.paid_micro)) + sum(one.draft.budget_micro for one in self.running)
-        return max(1, (self.options.budget - bound) // len(self._waiting))
+        return max(1, (self.options.budget - self._sum_bound_micro()) // len(self._waiting))
 
-    def _start(self, compute: Quorate) -> StartedPart | None:
+    def _start(self, compute: Quorate) -> StartedCalls | None:
         """None if the part should wait for the credits that others hold."""
         part, empty, calls = self._next(compute)
         draft, quote, chunks = empty
         assert quote is not None
-        cohorts = max(1, len(self._slots) // max(1, quote.replicas))
-        self._running_max = min(RUNNING_MAX, PARTS_PER_COHORT * cohorts)
+        self._size_window(quote.replicas)
         name = self._name_in_journal(empty, part) if self._journal else ""
         if name in self._resumable:
             return self._resumed(name, part, draft)
@@ -276,7 +234,8 @@ class MapParts:
         if self._journal:
             key = f"map-{secrets.token_hex(16)}"
             self._journal.add(JournalEntry(name, key, chunks, empty.is_native, draft.hold == "shrunk"))
-        return StartedPart(part, draft, self.options, chunks, compute.submit(self._drafts.filled(empty, calls), key))
+        job = compute.submit(self._drafts.filled(empty, calls), key)
+        return StartedCalls(part, draft, job, options=self.options, chunks=chunks)
 
     def _name_in_journal(self, empty: EmptyDraft, part: Part) -> str:
         """A job that release 0.3.0 has sent is noted under another name."""
@@ -287,12 +246,12 @@ class MapParts:
         released = released_part_names(program, workspace, part.places, part.chunks_min)
         return next((other for other in released if other in self._resumable), name)
 
-    def _resumed(self, name: str, part: Part, draft: Draft) -> StartedPart:
+    def _resumed(self, name: str, part: Part, draft: Draft) -> StartedCalls:
         entry, job = self._resumable.pop(name)
         if not self._has_resumed:
             print(f"quorate: {self._calls.name}: resuming the jobs of an unfinished map", file=sys.stderr)
         self._has_resumed = True
-        return StartedPart(part, draft, self.options, entry.chunks, job, entry)
+        return StartedCalls(part, draft, job, entry, options=self.options, chunks=entry.chunks)
 
     def _step_here(self) -> None:
         part, empty, calls = self._next(None)
@@ -302,42 +261,21 @@ class MapParts:
             ran = run_here(self._drafts.filled(empty, calls), self.options.home)
         finally:
             self._progress.clear()
-        started = StartedPart(part, empty.draft, self.options, empty.chunks)
+        started = StartedCalls(part, empty.draft, options=self.options, chunks=empty.chunks)
         again = self._keep(started, *_runs(started, ran.elements, ran.logs))
         self._waiting.popleft()
         self._waiting.extendleft(again)
 
     # Ending -----------------------------------------------------------------------------------------------------------
 
-    def _look(self, compute: Quorate) -> bool:
-        """Whether a part has ended."""
-        if self._progress.is_due:
-            with contextlib.suppress(errors.QuorateError):
-                shares = (len(one.part.places) * (compute.live(one.job).progress or 0) for one in self.running)
-                self._progress.show(self.ended_calls + int(sum(shares)))
-        for started in self.running:
-            try:
-                result = compute.wait(started.job, LOOK_S / len(self.running), final=bool(self._receipts))
-                runs, dead = _runs(started, result.elements(), compute.element_logs(started.job))
-            except errors.WorldError as fault:
-                if fault.field == "timeout":
-                    continue
-                raise
-            except errors.QuorateError as fault:
-                _raise_if_passing(compute, started.job, fault)
-                again = self._failed(started, fault)
-            else:
-                self._progress.clear()
-                self._report(compute, started)
-                again = self._keep(started, runs, dead)
-            if self._waiting or again or self.running[1:]:
-                self._reruns.paid_micro.append(_price(compute, started))
-            self._waiting.extendleft(again)
-            self.running.remove(started)
-            return True
-        return False
+    def _read(self, compute: Quorate, started: StartedCalls, result: Result) -> CallRuns:
+        return _runs(started, result.elements(), compute.element_logs(started.job))
 
-    def _report(self, compute: Quorate, started: StartedPart) -> None:
+    def _accept(self, compute: Quorate, started: StartedCalls, runs: CallRuns) -> list[Part]:
+        self._report(compute, started)
+        return self._keep(started, *runs)
+
+    def _report(self, compute: Quorate, started: StartedCalls) -> None:
         origin = started.draft.origin
         if origin and origin.is_native and "gave another result" in (view := compute.status(started.job)).setbacks:
             print(f"quorate: {self._calls.name}: {view.vote_line}", file=sys.stderr)
@@ -346,7 +284,7 @@ class MapParts:
 
             replace_file(self._receipts / f"{started.job[:16]}.json", to_json(compute.receipt(started.job)))
 
-    def _keep(self, started: StartedPart, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
+    def _keep(self, started: StartedCalls, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
         """Returns what has to run again."""
         if started.resumed and started.resumed.is_shrunk:  # the user may have more credits now
             runs = {place: run for place, run in runs.items() if run.element.status != "out_of_fuel"}
@@ -369,26 +307,8 @@ class MapParts:
         rest = [place for place in started.part.places if place not in runs]
         return [Part(rest, max(CHUNKS_MIN, SPLIT_INTO * dead_chunks))] if rest else []
 
-    def _failed(self, started: StartedPart, fault: errors.QuorateError) -> list[Part]:
-        """A part gets a second cohort, unless that would end the same way."""
-        part = started.part
-        if not isinstance(fault, errors.JobCancelled | errors.RunTimeout):
-            if started.resumed:
-                return [part]
-            if self.has_parts and not part.is_second_try:
-                return [part._replace(is_second_try=True)]
-        self.lost.update(dict.fromkeys(part.places, fault))
-        if isinstance(fault, errors.JobCancelled) or len(set(self.lost.values())) >= LOST_MAX:
-            self._drop_waiting(fault)
-        return []
 
-    def _drop_waiting(self, fault: errors.QuorateError) -> None:
-        self.lost.update((place, fault) for part in self._waiting for place in part.places)
-        self._waiting.clear()
-        self._stopped_by = fault
-
-
-def _runs(started: StartedPart, elements: Sequence[Element], logs: Sequence[bytes]) -> tuple[dict[int, CallRun], int]:
+def _runs(started: StartedCalls, elements: Sequence[Element], logs: Sequence[bytes]) -> tuple[dict[int, CallRun], int]:
     """The runs of the calls that were reached, in order, and how many chunks have died whole."""
     places, chunks = started.part.places, started.chunks
     if not len(elements) == len(logs) == (chunks or len(places)):
@@ -404,31 +324,6 @@ def _runs(started: StartedPart, elements: Sequence[Element], logs: Sequence[byte
         own = places[first::chunks]
         runs.update(zip(own, runs_of_chunk(element, log, len(own)), strict=False))
     return {place: runs[place] for place in sorted(runs)}, sum(place not in runs for place in places[:chunks])
-
-
-def _can_give_result(compute: Quorate, job: str) -> bool:
-    try:
-        view = compute.status(job)
-    except errors.UnknownJob:
-        return False
-    return view.has_result or not view.ended
-
-
-def _raise_if_passing(compute: Quorate, job: str, fault: errors.QuorateError) -> None:
-    """A refused request loses no part: its result can be asked for again. But a job can end with a UserError too."""
-    if (
-        isinstance(fault, errors.UserError)
-        and not isinstance(fault, LASTING_REFUSALS)
-        and _can_give_result(compute, job)
-    ):
-        raise fault
-
-
-def _price(compute: Quorate, started: StartedPart) -> int:
-    """Also waits for the refund, which the next part may need. A job that is not settled counts in full."""
-    with contextlib.suppress(errors.WorldError, errors.UserError):
-        return compute.wait_settled(started.job, PRICE_WAIT_S).paid_micro
-    return started.draft.budget_micro
 
 
 def _made_folder(name: str) -> Path:

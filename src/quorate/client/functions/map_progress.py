@@ -11,7 +11,8 @@ TERMINAL_S, LOG_S = 1.0, 10.0
 class MapProgress:
     """A terminal has one line that changes. A log or a notebook gets a line now and then, if the map has parts."""
 
-    def __init__(self, name: str, calls: int, *, has_parts: bool) -> None:
+    def __init__(self, name: str, calls: int, *, has_parts: bool, unit: str = "calls") -> None:
+        self._unit = unit
         self._name = name
         self._calls = calls
         self._is_terminal = hasattr(sys.stderr, "isatty") and sys.stderr.isatty()
@@ -24,7 +25,7 @@ class MapProgress:
         return self._is_wanted and time.monotonic() - self._shown_s >= (TERMINAL_S if self._is_terminal else LOG_S)
 
     def show(self, ended: int) -> None:
-        line = f"quorate: {self._name}: {ended:,} of {self._calls:,} calls"
+        line = f"quorate: {self._name}: {ended:,} of {self._calls:,} {self._unit}"
         if self._is_terminal:
             print(f"\r{line}\x1b[K", end="", file=sys.stderr, flush=True)
         elif line != self._line:
