@@ -19,7 +19,7 @@ import signal
 import sys
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -31,7 +31,8 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, QuorateError, UserError
 from quorate.execute import frames, worker_jail
 from quorate.execute.contracts.runner import CallRunner, LoadedContract, is_contract
-from quorate.execute.engine import CONTRACT, REPEAT_TIME_FACTOR, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
+from quorate.execute.engine import COMMAND, CONTRACT, REPEAT_TIME_FACTOR, TURN_BYTES, TURN_MS, Limits, RunEnd, Task
+from quorate.execute.own_files import OWN_FILES, build_element_task
 from quorate.execute.shared_memory_buffer import SharedBuffer
 from quorate.execute.wasm.link_check import import_name
 from quorate.execute.wasm.machine_code import CODE
@@ -362,7 +363,13 @@ class Worker:
         kept = 0
         until = wall + TURN_MS * 1_000_000
         world = GuestWorld(mounts=self._data(order), on_repeat=partial(self._announce_repeat, order))
-        for ended in self._runner(task).run_each(program, task, order.inputs, dependencies, world):
+        runner = self._runner(task)
+        runs: Iterator[RunEnd]
+        if task.profile == COMMAND and task.entry.endswith(OWN_FILES):
+            runs = (runner.run(program, build_element_task(task, one), dependencies, world) for one in order.inputs)
+        else:
+            runs = runner.run_each(program, task, order.inputs, dependencies, world)
+        for ended in runs:
             ends.append(ended)
             kept += len(ended.output) + files_bytes(ended.files) + len(ended.log)
             if ended.status in FAILURES or kept >= TURN_BYTES or time.monotonic_ns() >= until:

@@ -112,7 +112,8 @@ class FunctionView(msgspec.Struct, frozen=True):
 class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
     """A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
     caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
-    `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer of it."""
+    `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer of it.
+    `protocol` is the newest one that its offer names, or 0 if that is unknown."""
 
     node: str
     name: str
@@ -138,6 +139,7 @@ class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
     simulated: tuple[str, ...]
     memory_bytes: int | None = None
     is_listed: bool = False
+    protocol: int = 0
 
 
 class ProviderList(msgspec.Struct, frozen=True):

@@ -227,6 +227,7 @@ class MonitoringHandler:
             simulated=offer.simulated_parts if offer else (),
             memory_bytes=offer.memory_bytes_max if offer else None,
             is_listed=has_offer,
+            protocol=offer.protocol if offer else 0,
         )
 
 
