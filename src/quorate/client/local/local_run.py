@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -37,7 +37,7 @@ from quorate.errors import (
 )
 from quorate.execute.arrays import Arrays
 from quorate.execute.blocking import run_blocking
-from quorate.execute.engine import Engine, Execution, Glimpse, Module, RunEnd, Task
+from quorate.execute.engine import ENDLESS_MS, Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.native import host_requirements
@@ -207,6 +207,28 @@ async def _note_compiling(size_bytes: int, glimpse: Callable[[], Glimpse | None]
             note(ProgressNote(f"still compiling after {due_s} s"))
             due_s *= 2
         await asyncio.sleep(LOOK_S)
+
+
+@contextmanager
+def open_local_runner() -> Iterator[Callable[[Draft], RanHere]]:
+    """Yield a function that runs drafts of one module or container, which is compiled or unpacked only once."""
+    stack = AsyncExitStack()
+    arrays: Arrays | None = None
+
+    async def run_task(task: Task, watch: Watch) -> Execution:
+        nonlocal arrays
+        if arrays is None:
+            engine = _engine(task, slots_default(), stack)
+            stack.push_async_callback(engine.close)
+            await engine.start()
+            arrays = Arrays(engine, slots_default())
+        return await arrays.run(task, ENDLESS_MS)  # each element has its own time limit
+
+    with asyncio.Runner() as loop:
+        try:
+            yield lambda draft: loop.run(arun_here(draft, kept=run_task))
+        finally:
+            loop.run(stack.aclose())
 
 
 def _admit(draft: Draft) -> tuple[JobCore, Guest]:
