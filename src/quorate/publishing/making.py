@@ -333,10 +333,11 @@ def require_script(program: str | Path, arguments: Sequence[str], *, is_other_ki
     """Raise InvalidField if no bundle can hold the program, or if the caller sets `is_other_kind`."""
     refuse_licensed_file(str(program))
     if is_other_kind or not is_step(program, arguments) or is_contract(Path(program)):
-        said = "a bundle can contain only scripts, notebooks and make, not other kinds of program"
+        said = "a project or a bundle can contain only scripts, notebooks and make, not other kinds of program"
+        plain = "run it without --bundle, --save, --seeds, --on and --slurm; --each runs it for many files"
         is_compiled = Path(program).suffix.lower() in (".c", ".cc", ".cpp", ".cxx", ".f", ".f90", ".f95", ".for")
         fix = "write the commands that compile and start it into run.sh, and pass that; a job has gcc, g++ and gfortran"
-        raise errors.InvalidField(said, field="bundle", fix=fix if is_compiled else "omit --bundle")
+        raise errors.InvalidField(said, field="bundle", fix=fix if is_compiled else plain)
 
 
 def require_result(result: Element) -> None:

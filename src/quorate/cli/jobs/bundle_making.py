@@ -189,14 +189,18 @@ def run_and_publish(
         return hand_out(run, where, output, runner.live, partial(publish, first))
 
 
-def require_local_script(options: JobOptions, words: Sequence[str]) -> None:
+def require_local_script(options: JobOptions, words: Sequence[str], *, has_each: bool = False) -> None:
     """Raise a UserError if an option needs a network, or if a bundle cannot hold this kind of program."""
     for name in (*FOR_NETWORKS, "privacy"):
         if getattr(options, name) != getattr(JobOptions, name):
             fix = "run the job without --bundle, and then run quorate receipt --bundle FILE"
             option = name.rstrip("_").replace("_", "-")
+            cause = "--bundle"
+            if has_each:
+                cause = "this use of --each"
+                fix = "name the script and add --away, which sends it to providers"
             raise errors.ContradictoryOptions(
-                f"--{option} cannot be used with --bundle, which runs the script on this machine without providers",
+                f"--{option} cannot be used with {cause}, which runs the script on this machine without providers",
                 field=option,
                 fix=fix,
             )

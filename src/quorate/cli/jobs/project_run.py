@@ -50,10 +50,11 @@ def run_in_project(
 ) -> int:
     """Run the program that `words` name, or else the saved command. With --save, write the command to the file."""
     is_named = bool(words or options.container or options.wasm)
+    has_each = bool(result_options.each) and not result_options.bundle
     if not result_options.save:
         _save_decisions(result_options, output)
     if is_named and not result_options.save:
-        bundle_making.require_local_script(options, words)
+        bundle_making.require_local_script(options, words, has_each=has_each)
         refuse_network_options(options, key)
         return bundle_making.run_project(words, options, result_options, output, clock_ms=None)
     if result_options.save:
@@ -94,7 +95,7 @@ def run_in_project(
         _warn_of_unread_input()
         options = dataclasses.replace(options, input=Path(os.devnull))
     words = (typed_path(used.program), *used.arguments)
-    bundle_making.require_local_script(options, words)
+    bundle_making.require_local_script(options, words, has_each=has_each)
     refuse_network_options(options, key)
     return bundle_making.run_project(
         words,

@@ -81,6 +81,8 @@ RUN_PAGE = epilogue(
     "--bundle study.zip\nquorate run --save --withhold people.csv clean.py --then fit.R\nquorate run\n"
     "quorate run --on lab-server fit.R --bundle fit.zip\n"
     'quorate run --on cluster --slurm "--time 2:00:00" --seeds 1-200 sim.py --then sum.py\n'
+    "quorate run --each 'part*.mp4' --container ffmpeg.tar -- ffmpeg -i {} small.mp4\n"
+    "quorate run --each '*.json' tool.wasm -- --check\nquorate run --each 'data/*.csv' --away fit.py\n"
     "quorate run fit.R --dir data --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
     "quorate run make figures\nquorate run words.wasm < book.txt > counts.txt\nquorate run main.go --dir notes --out "
     'results\nquorate run old.ipynb --as-of commit\nquorate run 01_clean.py --then "02_fit.R 1000" --then '
@@ -125,6 +127,10 @@ def run(
 
     if key:
         _refuse_fetch(options, "with --key")
+    if result_options.each and _is_job_for_each(words, options):
+        from quorate.cli.jobs.each_run import run_each
+
+        return run_each(words, options, result_options, here, key, output)
     if _is_project_run(words, options, result_options):
         from quorate.cli.jobs.project_run import run_in_project
 
@@ -140,6 +146,15 @@ def run(
     where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
     with holding_notes():
         return _run_until_complete(words, options, where, here, key, output)
+
+
+def _is_job_for_each(words: tuple[str, ...], options: JobOptions) -> bool:
+    """Return whether --each makes a job of each file. Otherwise it belongs to the run of a script's project."""
+    from quorate.scripts.steps.job_step import is_step
+
+    if options.container or options.wasm:
+        return True
+    return bool(words) and (options.away or not is_step(words[0], words[1:]))
 
 
 def _is_project_run(words: tuple[str, ...], options: JobOptions, result_options: RunResultOptions) -> bool:

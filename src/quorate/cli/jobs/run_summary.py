@@ -245,15 +245,18 @@ def done_here(elapsed_ms: float) -> str:
     return f"in {render.duration(elapsed_ms)}, here, free"
 
 
-def files_parts(saved: Sequence[SavedFile]) -> list[str]:
-    """Describe what happened to the result's files, with one phrase for each outcome, such as new or replaced."""
+def files_parts(saved: Sequence[SavedFile], again: str = "quorate result") -> list[str]:
+    """Describe what happened to the result's files, with one phrase for each outcome, such as new or replaced.
+
+    `again` says how the user can have them saved elsewhere.
+    """
     hint = "" if any(file.is_guarded for file in saved) else " (--out . replaces)"
     forms = {
         "new": "new {files} {places}",
         "same": "{places} as before",
         "replaced": "replaced {places}",
         "beside": "kept your {paths} and wrote {places}" + hint,
-        "withheld": "left out {paths}, which your tools might run (quorate result --out NEW_DIRECTORY saves all)",
+        "withheld": "left out {paths}, which your tools might run " + f"({again} --out NEW_DIRECTORY saves all)",
     }
     parts = []
     for how, form in forms.items():

@@ -30,7 +30,7 @@ class RunResultOptions(ResultOptions):
     """Run here, and save the command in quorate.toml for `quorate run` and `quorate publish`. Put it before PROGRAM.
     Without PROGRAM, add the options to the saved command."""
     force: Annotated[bool, Parameter(group=PUBLISHING)] = False
-    """With --bundle, --save or a saved command: also run the steps that are unchanged. Put it before PROGRAM."""
+    """With --bundle, --save, --each or a saved command: also run what is unchanged. Put it before PROGRAM."""
     new_clock: Annotated[bool, Parameter(group=PUBLISHING)] = False
     """With --bundle, --save or a saved command: set the fixed clock of the runs to now. Put it before PROGRAM."""
     on: Annotated[str, Parameter(group=HOSTS)] = ""
@@ -40,7 +40,9 @@ class RunResultOptions(ResultOptions):
     seeds: Annotated[str, Parameter(group=HOSTS)] = ""
     """Run the first step once for each seed, such as 1-200, with its results in elements/. Put it before PROGRAM."""
     each: Annotated[str, Parameter(group=HOSTS)] = ""
-    """As --seeds, but for each file that this quoted pattern matches. The step gets the file as an argument."""
+    """Run the program once for each file that this quoted pattern matches, with the file for {} or as its last
+    argument. Results go to elements/. Modules and containers go to providers, and scripts only with --away. The same
+    command later runs only what is missing. Put it before PROGRAM."""
 
     @property
     def is_detached(self) -> bool:

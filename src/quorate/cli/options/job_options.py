@@ -227,7 +227,8 @@ class JobOptions(TableOptions):
     """The amount that each provider loses if a jury refutes its result, in micro-credits (default: the network's,
     usually 1,000). You pay each chosen provider a thousandth of it per day."""
     away: Annotated[bool, Parameter(group=CHECKED)] = False
-    """Run the job on other providers for pay, even if your own node could run it."""
+    """Run the job on other providers for pay, even if your own node could run it. With --each, this sends a script
+    to providers."""
     one_in: Annotated[int | None, Parameter(group=CHECKED)] = None
     """Repeat one job in N as a check: with --proof rerun on another provider (default: 10), with --proof spot on your
     side (default: 20)."""
@@ -290,7 +291,8 @@ class JobOptions(TableOptions):
     prove_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
     """With --proof stark: the timeout for proving, in seconds (default: 300)."""
     budget: Annotated[int | None, Parameter(group=CLOCKS)] = None
-    """The maximum to reserve for the job, in micro-credits (default: 100,000,000, which is 100 credits)."""
+    """The maximum to reserve for the job, in micro-credits (default: 100,000,000, which is 100 credits).
+    With --each, a budget that you name is for all files together."""
 
     buy: Annotated[Literal["now", Way] | None, Parameter(group=BUYING)] = None
     """How to buy the job. now (the default): at the listed prices. negotiate: offer a --price. auction: the lowest

@@ -1,0 +1,207 @@
+"""`quorate run --each` for a module or a container, or for a script with `--away`: one job for each file."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import time
+from collections.abc import Iterable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from quorate import errors
+from quorate.cli.jobs import run_summary
+from quorate.cli.jobs.job_draft import is_proved, request_of, tier_asked, with_options
+from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
+from quorate.cli.jobs.run_here import forced_here, is_on_own_server
+from quorate.cli.options.bundle_options import RunResultOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import FOR_BUYING, JobOptions
+from quorate.cli.terminal import foreground, render
+from quorate.client.blocking import connect
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
+from quorate.client.drafting.input_sources import is_contract
+from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
+from quorate.client.each.file_drafts import EachFile, FileDrafts, find_files
+from quorate.client.each.file_results import Ending, FileResults, open_results
+from quorate.client.each.file_runs import FileRuns
+from quorate.files.file_formatting import some
+from quorate.files.job_paths import name_of
+from quorate.market.amount_formatting import in_credits
+from quorate.model.program import NATIVE
+from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
+from quorate.model.units import MicroCredits
+from quorate.node.home import has_no_user, home_path
+from quorate.publishing.decisions import read_decisions
+from quorate.scripts.job_files import placed
+from quorate.scripts.steps.job_step import is_step
+
+REFUSED = ("input", "array", "array_seconds", "input_type", "then", "fetch", "fetch_private", "anonymous", *FOR_BUYING)
+REFUSED_FOR_RESULTS = ("bundle", "save", "withhold", "disclose", "new_clock", "on", "slurm", "seeds")
+
+
+@foreground.interrupt_on_termination()
+def run_each(
+    words: Sequence[str],
+    options: JobOptions,
+    result_options: RunResultOptions,
+    here: bool,
+    key: str,
+    output: OutputOptions,
+) -> int:
+    """Run the program for each file whose result is missing, and return the exit code."""
+    _refuse_options(options, result_options, key)
+    here = here or (has_no_user(home_path()) and is_on_own_server(options, key))
+    options = forced_here(options, key) if here else options
+    where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
+    folder = (where.folder or Path()) / ELEMENTS_FOLDER
+    began = time.monotonic()
+    with run_summary.holding_notes():
+        drafts = _draft(find_files(result_options.each, folder), words, options, folder, here)
+    with open_results(drafts, where.folder) as results:
+        show = partial(_show_log, output)
+        runs = FileRuns(drafts, results, show, is_forced=result_options.force)
+        again = "the same command" + (" without --force" if result_options.force else "")
+        if here:
+            foreground.on_interruption(f"interrupted; {again} continues")
+            runs.run_here()
+        elif not runs.is_over:
+            foreground.on_interruption(f"interrupted; started jobs keep running, and {again} continues with them")
+            with connect() as compute:
+                runs.run_away(compute, options.budget, partial(_announce, drafts, runs.count, output))
+    return _report(drafts, results, runs, int(1000 * (time.monotonic() - began)), where, output)
+
+
+def _refuse_options(options: JobOptions, result_options: RunResultOptions, key: str) -> None:
+    tier = tier_asked(options)
+    given = [name for name in REFUSED if getattr(options, name) != getattr(JobOptions, name)]
+    given += [name for name in REFUSED_FOR_RESULTS if getattr(result_options, name) != getattr(RunResultOptions, name)]
+    for name, is_given in (("key", key), ("proof", is_proved(options)), ("privacy", tier.is_joint or tier.is_split)):
+        if is_given:
+            given.append(name)
+    if given:
+        option = given[0].rstrip("_").replace("_", "-")
+        value = f" {getattr(options, option)}" if option in ("proof", "privacy") else ""
+        said = f"--{option}{value} cannot be used with --each when each file is a job of its own"
+        raise errors.ContradictoryOptions(said, field=option, fix="pass only one of them")
+
+
+def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, folder: Path, here: bool) -> FileDrafts:
+    request = request_of(options, words)
+    program = request.program
+    is_script = not request.container and is_step(program, request.arguments)
+    is_other = not is_script and (is_function(program) or is_model(program))
+    if not request.container and (is_other or is_contract(Path(program))):
+        said = f"--each runs scripts, WebAssembly commands and containers, and {program} is none of these"
+        raise errors.InvalidField(said, field="each", fix="check the program's name, or run it for each file in a loop")
+    if any(request.inputs):
+        said = "the runs of --each cannot share standard input"
+        raise errors.ContradictoryOptions(said, field="each", fix="pass that input with --file, or add < /dev/null")
+    if not any(PLACEHOLDER in word for word in request.arguments):
+        request = dataclasses.replace(request, arguments=[*request.arguments, PLACEHOLDER])
+    if is_script:  # as on this machine, and so that all files get the same runtime
+        request = dataclasses.replace(request, runtime=request.runtime or NATIVE)
+    named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
+    inputs = [program, *named, *(file.name for file in files)]
+    if inside := _find_overlap(inputs, [folder]):
+        said = f"the input {inside} overlaps with {folder}/, which gets the results"
+        raise errors.ContradictoryOptions(said, field="out", fix="pass --out a directory apart from the inputs")
+    builder = builder_of(request)
+    template = with_options(builder, options, request)
+    if not here:
+        _refuse_withheld([*inputs, *map(name_of, template.origin.sent if template.origin else ())])
+
+    def draft_script(one: RunRequest) -> Draft:
+        return with_options(builder_of(one), options, one)
+
+    return FileDrafts(files, request, builder, template, draft_script)
+
+
+def _refuse_withheld(inputs: Iterable[str | os.PathLike[str]]) -> None:
+    decisions = read_decisions()
+    if withheld := _find_overlap(inputs, [*decisions.withheld, *decisions.private_outputs]):
+        said = f"quorate.toml withholds {withheld} or a file in it, so it cannot go to providers"
+        raise errors.PolicyRefused(said, field="each", fix="leave that file out, or run the command on this machine")
+
+
+def _find_overlap(inputs: Iterable[str | os.PathLike[str]], places: Sequence[str | Path]) -> str:
+    """Return the first input that is one of the places, lies in one, or contains one. Links are followed."""
+    tops = [os.path.join(os.path.realpath(place), "") for place in places]
+    for name in inputs:
+        real = os.path.join(os.path.realpath(name), "")
+        if any(real.startswith(top) or top.startswith(real) for top in tops):
+            return os.fspath(name)
+    return ""
+
+
+def _show_log(output: OutputOptions, text: str) -> None:
+    if not output.json:
+        render.note(text)
+
+
+def _announce(drafts: FileDrafts, count: int, output: OutputOptions, first: Fitted) -> None:
+    """Say who can read the files, and the most that all of them can cost if the user has changed that."""
+    if output.json:
+        return
+    template = drafts.template
+    usual = MicroCredits(BUDGET_DEFAULT_MICRO)
+    run_summary.announce(dataclasses.replace(first.draft, hold="usual", budget_micro=usual), first.quote)
+    line = f"{render.plural(count, 'file')} in all, sent in the same way"
+    if run_summary.limit_matters(template):
+        most_micro = template.budget_micro * (1 if template.hold == "named" else count)
+        line += f"; at most {in_credits(most_micro)} together"
+    render.note_field("each", line)
+
+
+def _report(
+    drafts: FileDrafts, results: FileResults, runs: FileRuns, elapsed_ms: int, where: Destination, output: OutputOptions
+) -> int:
+    endings = dict(sorted(results.endings.items()))
+    failed = {drafts.files[place].name: ending for place, ending in endings.items() if ending.error}
+    error = next((ending.error for ending in failed.values()), None)
+    if output.json:
+        elements = [_describe(file, endings.get(place), where) for place, file in enumerate(drafts.files)]
+        spent = {"elapsed_ms": elapsed_ms, "paid_micro": runs.paid_micro, "paid_before_micro": results.earlier_micro}
+        state = "failed" if failed else "completed"
+        render.say_json({"state": state, "elements": elements, "files": saved_as_data(results.saved), **spent})
+    else:
+        _note_other_results(drafts, (where.folder or Path()) / ELEMENTS_FOLDER)
+        parts = [f"{len(drafts.files) - len(failed):,} of {render.plural(len(drafts.files), 'file')}"]
+        if unchanged := len(drafts.files) - len(endings):
+            parts.append(f"{unchanged:,} unchanged")
+        parts += _describe_cost(drafts, results, runs, elapsed_ms)
+        render.note_field("done", "; ".join((*parts, *run_summary.files_parts(results.saved, "adding"))))
+    if error:
+        error.message = f"for {next(iter(failed))}, {error.message}"
+        if len(failed) > 1:
+            error.message = f"{some(list(failed))} have failed; {error.message}"
+        error.failed_job = ""  # the price of all jobs is printed already
+    return ended(error, tuple(ending.element for ending in failed.values() if ending.element), where, output)
+
+
+def _describe_cost(drafts: FileDrafts, results: FileResults, runs: FileRuns, elapsed_ms: int) -> list[str]:
+    if drafts.template.is_here:
+        return [run_summary.done_here(elapsed_ms)]
+    parts = [f"in {render.duration(elapsed_ms)}, as {render.plural(len(runs.jobs), 'new job')}"]
+    if runs.agreed:
+        parts.append(f"at least {min(runs.agreed)} agree on each" if min(runs.agreed) > 1 else "without a vote")
+    before = f", and {in_credits(results.earlier_micro, rough=True)} before" if results.earlier_micro else ""
+    return [*parts, in_credits(runs.paid_micro, rough=True) + before]
+
+
+def _note_other_results(drafts: FileDrafts, folder: Path) -> None:
+    """Name the results of files that no longer match, because a later `cat elements/*/...` would include them."""
+    own = {file.folder.split("/")[1] for file in drafts.files}
+    if others := sorted(str(path) for path in folder.glob("*") if path.name not in own):
+        render.note_field("note", f"not from this run: {some(others)}")
+
+
+def _describe(file: EachFile, ending: Ending | None, where: Destination) -> dict[str, Any]:
+    facts = {"file": file.name, "directory": str((where.folder or Path()) / file.folder)}
+    if ending is None:
+        return facts | {"status": "unchanged"}
+    element, error, job = ending
+    ran = {"status": element.status, "exit_code": element.exit_code} if element else {"status": "no_result"}
+    return facts | ran | {"job": job or None, "error": str(error) if error else None}

@@ -1,0 +1,215 @@
+"""Finds the files of `--each`, and drafts their jobs from one draft of the program."""
+
+from __future__ import annotations
+
+import glob
+import hashlib
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.client.drafting.builder import Builder
+from quorate.client.results.array_elements import packed, with_workspace
+from quorate.crypto.digests import digest
+from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
+from quorate.execute.kinds import kind_of
+from quorate.execute.own_files import OWN_FILES
+from quorate.model.codec import decode, encode
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.large_files import LocalFile
+from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
+from quorate.model.units import KIB
+from quorate.model.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_fault
+from quorate.scripts.job_files import FoundFile, named_as, read_files
+from quorate.scripts.request import RunRequest
+
+FILES_MAX = 100_000
+HEADER_BYTES = 64 * KIB
+"""The room that a job's input keeps for a file's name, wherever the arguments have it."""
+
+
+class EachFile(NamedTuple):
+    """A file that the pattern matches. `name` is its path from here, and `folder` gets its results."""
+
+    name: str
+    folder: str
+    local: LocalFile
+
+
+def find_files(pattern: str, results: Path) -> list[EachFile]:
+    """Return the files that match, except those in the directory of the `results`. Raises a UserError."""
+    earlier = os.path.abspath(results) + "/"
+    matches = filter(os.path.isfile, glob.iglob(pattern, recursive=True))
+    inputs = (os.path.relpath(name) for name in matches if not os.path.abspath(name).startswith(earlier))
+    names = sorted(set(islice(inputs, FILES_MAX + 1)))
+    if not names:
+        fix = "pass a pattern in quotes: 'data/*.csv'"
+        if os.path.abspath(pattern).startswith(earlier):
+            fix = f"pass --out another directory, because the results go to {results}/"
+        raise UnreadableFile(f"no file matches {pattern}", field="each", fix=fix)
+    if len(names) > FILES_MAX:
+        fix = "run it several times, with narrower patterns"
+        raise TooLarge(f"too many files match {pattern}", field="each", limit=f"{FILES_MAX:,} files", fix=fix)
+    folders = [Path(name).stem for name in names]
+    if len({folder.casefold() for folder in folders}) < len(folders) or {".", ".."} & set(folders):
+        above = os.path.commonpath([os.path.dirname(os.path.abspath(name)) for name in names])
+        folders = [os.path.relpath(name, above) for name in names]
+    return [_describe(name, f"{ELEMENTS_FOLDER}/{folder}") for name, folder in zip(names, folders, strict=True)]
+
+
+def _describe(name: str, folder: str) -> EachFile:
+    """Describe a file. It keeps its path in the job if it can, and otherwise has only its last name."""
+    path = os.path.basename(name) if path_fault(name) else name
+    if fault := path_fault(path):
+        raise InvalidField(f"the name {name[:80]!r} {fault}", field="each", fix="rename the file")
+    facts = os.stat(name)
+    return EachFile(name, folder, LocalFile(path, os.path.realpath(name), facts.st_size, facts.st_mtime_ns))
+
+
+def _fill(words: Sequence[str], path: str) -> list[str]:
+    """Return the words with the path for each placeholder. A name with a dash must not pass for an option."""
+    filled = []
+    for word in words:
+        is_like_option = word.startswith(PLACEHOLDER) and path.startswith("-")
+        filled.append(("./" if is_like_option else "") + word.replace(PLACEHOLDER, path))
+    return filled
+
+
+class FileDrafts:
+    """The drafts for `files`. `template` is what `builder` makes of the `request`, whose arguments have placeholders.
+
+    A script's packages and seed may depend on its file, so `draft_script` drafts it again for each one.
+    """
+
+    def __init__(
+        self,
+        files: Sequence[EachFile],
+        request: RunRequest,
+        builder: Builder,
+        template: Draft,
+        draft_script: Callable[[RunRequest], Draft],
+    ) -> None:
+        self.files = files
+        self.template = template
+        self._request = request
+        self._builder = builder
+        self._draft_script = draft_script
+        self._given = decode(template.input, RunInput)
+        self._shared = {file.path for file in (*self._given.workspace.files, *template.local_files)}
+        self._arrays: dict[int, Draft] = {}
+        # Neither money nor patience changes a result, so more of them must not repeat the finished runs.
+        timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1)
+        self.identity = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0).fingerprint  # type: ignore[arg-type]
+        for file in files:
+            self._require_room(file)
+        self.names = [self._name_run(file) for file in files]
+        """A digest for each file, which changes with its content, the program and the options."""
+
+    def _is_large(self, file: EachFile) -> bool:
+        return len(self.template.input) + file.local.size_bytes + HEADER_BYTES > INPUT_BYTES_MAX
+
+    def _require_room(self, file: EachFile) -> None:
+        """Refuse a file that no job can have, before any job is paid for."""
+        path = file.local.path
+        if path in self._shared:
+            if not os.path.exists(path) or not os.path.samefile(path, file.name) or path in self._renamed():
+                said = f"{file.name} and another file would both be {path} in the job"
+                raise InvalidField(said, field="each", fix="rename one of them")
+        elif self._is_large(file) and not (kind_of(self.template.program).reads_data and self.template.private):
+            said = f"{file.name} has {file.local.size_bytes:,} bytes, which is too large for this kind of job"
+            limit = f"{INPUT_BYTES_MAX - HEADER_BYTES:,} bytes, with the files that all runs share"
+            raise TooLarge(said, field="each", limit=limit, fix="split it into smaller parts")
+
+    def _renamed(self) -> Sequence[str]:
+        return self.template.origin.renamed if self.template.origin else ()
+
+    def _name_run(self, file: EachFile) -> str:
+        try:
+            with open(file.name, "rb") as stream:
+                content = hashlib.file_digest(stream, "sha256").digest()
+        except OSError as fault:
+            raise UnreadableFile(f"{file.name}: {fault.strerror}", field="each", fix="make it readable") from None
+        return digest("draft", self.identity, file.local.path.encode(), content).hex()
+
+    def draft(self, places: Sequence[int]) -> Draft:
+        """Read the files at these places, and return their job. Several make an array. Raises a UserError."""
+        files = [self.files[place] for place in places]
+        if len(files) > 1:
+            draft = self._draft_array(files)
+        elif self.template.origin and self.template.origin.script:
+            draft = self._draft_script_run(files[0])
+        else:
+            draft = self._draft_single(files[0])
+        for file in files:
+            _require_unchanged(file)
+        return draft
+
+    def _read_own_input(self, file: EachFile) -> RunInput:
+        """Return the arguments of a file's run, and the file unless it is large or all runs have it."""
+        path = file.local.path
+        found = []
+        if path not in self._shared and not self._is_large(file):
+            found.append(FoundFile(path, Path(file.name), file.local.size_bytes, "each"))
+        # What an image puts before the user's words is not searched for placeholders.
+        arguments = self._given.arguments
+        typed = max(0, len(arguments) - len(self._request.arguments))
+        return RunInput(
+            workspace=msgspec.structs.replace(NO_WORKSPACE, files=read_files(found)),
+            arguments=(*arguments[:typed], *_fill(arguments[typed:], path)),
+            inputs=(),
+        )
+
+    def _draft_single(self, file: EachFile) -> Draft:
+        own = self._read_own_input(file)
+        draft = self.template
+        if self._is_large(file) and file.local.path not in self._shared:
+            builder = self._builder.with_empty_inputs(1)
+            draft = builder.local_files(tuple(sorted((*draft.local_files, file.local)))).build()
+        files = sorted((*self._given.workspace.files, *own.workspace.files), key=lambda one: one.path)
+        workspace = msgspec.structs.replace(self._given.workspace, files=tuple(files))
+        content = with_workspace(packed(draft.private, [b""]), workspace, own.arguments)
+        return replace(draft, input=content, name=f"{self.template.name} {file.name}")
+
+    def _draft_array(self, files: Sequence[EachFile]) -> Draft:
+        if len(files) not in self._arrays:
+            draft = self._builder.with_empty_inputs(len(files)).build()
+            program = msgspec.structs.replace(draft.program, entry=draft.program.entry + OWN_FILES)
+            self._arrays[len(files)] = replace(draft, program=program, module=self.template.module, input=b"")
+        inputs = packed(self.template.private, [encode(self._read_own_input(file)) for file in files])
+        return replace(self._arrays[len(files)], input=with_workspace(inputs, self._given.workspace, ()))
+
+    def _draft_script_run(self, file: EachFile) -> Draft:
+        path = file.local.path
+        request = replace(
+            self._request,
+            arguments=_fill(self._request.arguments, path),
+            files=[*self._request.files, named_as(path, Path(file.name))],
+            needed="skip" if self._request.needed == "skip" else "send",
+            note=lambda line: None,
+        )
+        draft = self._draft_script(request)
+        # The user has agreed to the files of the template only, and only those were checked and are in `names`.
+        others = {one.path for one in _list_own_files(draft) ^ _list_own_files(self.template)} - {path}
+        if others:
+            said = f"{min(others)} has changed meanwhile, or is needed only for {file.name}"
+            raise UnsentFiles(said, field="each", fix="pass it with --file, and run the command again")
+        return draft
+
+
+def _list_own_files(draft: Draft) -> set[RunFile | LocalFile]:
+    workspace = decode(draft.input, RunInput).workspace
+    files = (file for file in workspace.files if file.path != workspace.name and not file.path.startswith(PACKAGES))
+    return {*files, *draft.local_files}
+
+
+def _require_unchanged(file: EachFile) -> None:
+    """Raise UnreadableFile if a result would be recorded for another content than the job has."""
+    if not os.path.isfile(file.name) or _describe(file.name, file.folder) != file:
+        said = f"{file.name} has changed since the command began"
+        raise UnreadableFile(said, field="each", fix="run the same command again")

@@ -1,0 +1,132 @@
+"""Saves the results of `--each`, and remembers them, so that the same command runs only what is missing."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from quorate.client.each.file_drafts import FileDrafts
+from quorate.client.functions.map_journal import Journal
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import list_contents, measure_content
+from quorate.client.results.result_files import SavedFile, save_files
+from quorate.crypto.digests import blob_digest
+from quorate.errors import DiskFull, InvalidField, QuorateError, WorldError
+from quorate.execute.native.array_elements import PRINTED_FILE, move_path
+from quorate.files.private import ProcessLock, make_private_folder
+from quorate.files.user_cache import cache_folder
+from quorate.model.step_array import ELEMENTS_FOLDER
+
+KEPT_S = 365 * 24 * 3600
+
+
+class SavedRun(msgspec.Struct, frozen=True):
+    """What lies in the directory `part`: the `files` by their paths in it, each with its size and time of change.
+    `name` is that of the run, or empty if the run has to be repeated."""
+
+    part: str
+    name: str = ""
+    files: dict[str, tuple[int, int]] = {}
+    paid_micro: int = 0
+
+
+class Ending(NamedTuple):
+    """How the run of one file has ended. `element` is None if it has no result, and `job` is empty on this machine."""
+
+    element: Element | None
+    error: QuorateError | None
+    job: str = ""
+
+
+class FileResults:
+    """The results in the directory `out`. `endings` has those of this command, by the places of their files."""
+
+    def __init__(self, drafts: FileDrafts, out: Path | None, journal: Journal[SavedRun]) -> None:
+        self.endings: dict[int, Ending] = {}
+        self.saved: list[SavedFile] = []
+        self.earlier_micro = 0
+        """What the results that were there already have cost."""
+        self._drafts = drafts
+        self._out = out
+        self._journal = journal
+
+    def list_missing(self, *, is_forced: bool) -> list[int]:
+        """Return the places of the files that have to run, the largest file first."""
+        missing = []
+        for place, file in enumerate(self._drafts.files):
+            run = self._journal.earlier.get(file.folder, SavedRun(file.folder))
+            if is_forced:
+                self._journal.add(msgspec.structs.replace(run, name=""))
+            if is_forced or run.name != self._drafts.names[place] or len(self._list_intact(run)) < len(run.files):
+                missing.append(place)
+            else:
+                self.earlier_micro += run.paid_micro
+        return sorted(missing, key=lambda place: -self._drafts.files[place].local.size_bytes)
+
+    def _locate(self, folder: str) -> Path:
+        return (self._out or Path()) / folder
+
+    def _list_intact(self, run: SavedRun) -> list[Path]:
+        folder = self._locate(run.part)
+        return [folder / name for name, stamp in run.files.items() if _stamp(folder / name) == stamp]
+
+    def save(self, place: int, element: Element, error: QuorateError | None, job: str, paid_micro: int) -> None:
+        """Replace the earlier results of a file, except those that the user has changed. Raises a UserError."""
+        folder = self._drafts.files[place].folder
+        files = {move_path(path, folder): content for path, content in list_contents(element.files).items()}
+        printed = f"{folder}/{PRINTED_FILE}"
+        while printed in files:
+            printed += ".stdout"
+        if element.written:
+            files[printed] = element.written
+        for path in self._list_intact(self._journal.earlier.get(folder, SavedRun(folder))):
+            path.unlink()
+        try:
+            saved = save_files(files, self._out)
+        except (DiskFull, InvalidField) as fault:
+            fault.fix = "make room there or pass --out another directory, and run the command again"
+            raise
+        written = [file.place for file in saved if file.how != "withheld"]
+        stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
+        is_done = error is None and len(written) == len(saved)
+        self._journal.add(SavedRun(folder, self._drafts.names[place] if is_done else "", stamps, paid_micro))
+        self.saved += saved
+        self.endings[place] = Ending(replace(element, written=b"", files={}, record=b""), error, job)
+
+
+@contextlib.contextmanager
+def open_results(drafts: FileDrafts, out: Path | None) -> Iterator[FileResults]:
+    """Yield the results in `out`, which no other command can change meanwhile. Raises WorldError."""
+    results = (out or Path()) / ELEMENTS_FOLDER
+    path = cache_folder() / "each" / blob_digest(os.fsencode(os.path.realpath(results))).hex()
+    make_private_folder(path.parent)
+    try:
+        lock = ProcessLock(path.with_suffix(".lock"))
+    except WorldError:
+        fix = "wait until it ends, or pass --out another directory"
+        raise WorldError(f"another command is writing its results to {results}/", field="out", fix=fix) from None
+    try:
+        journal = Journal(path, SavedRun, KEPT_S)
+        with journal.writing():
+            yield FileResults(drafts, out, journal)
+    finally:
+        lock.release()
+
+
+def measure_results(elements: Sequence[Element]) -> int:
+    """Return the size of all that the runs have printed and written."""
+    contents = (content for one in elements for content in (one.written, *list_contents(one.files).values()))
+    return sum(map(measure_content, contents))
+
+
+def _stamp(path: Path) -> tuple[int, int]:
+    with contextlib.suppress(OSError):
+        facts = path.lstat()
+        return facts.st_size, facts.st_mtime_ns
+    return -1, -1

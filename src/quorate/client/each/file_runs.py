@@ -1,0 +1,285 @@
+"""Runs the files of `--each`, at providers or on this machine.
+
+The largest files go first, each as a job of its own. If their runs turn out small, further ones share a job as an
+array. An element that reaches its share of the array's limits runs again alone, so arrays change no result.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice, takewhile
+from typing import NamedTuple
+
+from quorate import errors
+from quorate.api.error_codes import error_named
+from quorate.client.blocking import Quorate
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.each.file_drafts import FileDrafts
+from quorate.client.each.file_results import Ending, FileResults, measure_results
+from quorate.client.formatting.run_endings import bad_end
+from quorate.client.functions.map_journal import JournalEntry, MapJournal
+from quorate.client.functions.map_progress import MapProgress
+from quorate.client.functions.part_window import RUNNING_MAX, Part, PartWindow, StartedPart, can_give_result
+from quorate.client.keys.keyring import keyring_of
+from quorate.client.local.local_run import RanHere, open_local_runner
+from quorate.client.local.machine_limits import with_machine_limits
+from quorate.client.local.run_errors import error_of
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.result import Result
+from quorate.execute.kinds import kind_of
+from quorate.execute.own_files import OWN_FILES_PROTOCOL
+from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
+from quorate.model.trap import RunStatus
+from quorate.model.units import MIB, MicroCredits
+from quorate.node.config import home_folder
+
+ARRAY_FILES_MAX = 64
+"""With more, an element would have less room for its log than a job."""
+ARRAY_FUEL = 2**35
+ARRAY_BYTES = 16 * MIB
+"""An array is meant to compute for a few seconds, and to have files and results of at most this size."""
+SHARED_LIMITS = (RunStatus.OUT_OF_FUEL, RunStatus.OUTPUT_LIMIT)
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class StartedFiles(StartedPart):
+    """`elements` has the place in the job of each file of the part."""
+
+    elements: Sequence[int]
+
+
+class _Runs(NamedTuple):
+    result: Result
+    elements: Sequence[Element]
+    logs: Sequence[bytes]
+
+
+class FileRuns(PartWindow[StartedFiles, _Runs]):
+    """Runs the files whose results are missing. `show` gets what the programs have logged, and notes about them."""
+
+    def __init__(
+        self, drafts: FileDrafts, results: FileResults, show: Callable[[str], None], *, is_forced: bool
+    ) -> None:
+        missing = results.list_missing(is_forced=is_forced)
+        progress = MapProgress(drafts.template.name, len(missing), has_parts=True, unit="files")
+        super().__init__((Part([place]) for place in missing), progress)
+        self.count = len(missing)
+        self.paid_micro = 0
+        """What the jobs that this command has started have cost."""
+        self.agreed: set[int] = set()
+        self._drafts = drafts
+        self._results = results
+        self._show = show
+        self._is_forced = is_forced
+        has_room = len(drafts.template.input) + 2 * ARRAY_BYTES <= INPUT_BYTES_MAX
+        self._allows_arrays = kind_of(drafts.template.program).is_module and has_room and not drafts.template.privacy
+        self._array_files = 0
+        """How many runs like the last ones fit into an array. It is 0 until one has succeeded."""
+        self._alone: set[int] = set()
+        self._noted: set[str] = set()
+        self._waits_for_payment = True
+        self._paid_micro.append(results.earlier_micro)
+
+    def run_here(self) -> None:
+        """Run the files on this machine, one job after the other."""
+        with open_local_runner() as run, contextlib.ExitStack() as stack:
+            stack.callback(self._progress.clear)
+            while self._waiting:
+                if self._progress.is_due:
+                    self._progress.show(self.ended_calls)
+                places = self._group()
+                draft = with_machine_limits(self._drafts.draft(places))
+                for _ in places:
+                    self._waiting.popleft()
+                started = StartedFiles(Part(places), draft, elements=range(len(places)))
+                self._waiting.extendleft(self._run_part_here(started, run))
+
+    def _run_part_here(self, started: StartedFiles, run: Callable[[Draft], RanHere]) -> list[Part]:
+        try:
+            elements, logs, fuel = run(started.draft)
+        except errors.JobError as fault:
+            if started.draft.elements > 1:
+                return self._failed(started, fault)
+            self._results.endings[started.part.places[0]] = Ending(None, fault)
+            return []
+        self._observe(elements, fuel)
+        return self._keep(started, elements, logs, lambda one, log: error_of(started.draft, (one,), log), 0)
+
+    def run_away(self, compute: Quorate, budget_micro: int | None, announce: Callable[[Fitted], None]) -> None:
+        """Run the files as jobs, which together cost at most the budget. `announce` is called before the first."""
+        self._budget_micro = budget_micro
+        self._announce = announce
+        self._journal = MapJournal(keyring_of(home_folder()).folder / "maps" / f"{self._drafts.identity.hex()}.each")
+        providers = []
+        with contextlib.suppress(errors.UserError):  # a token may lack the scope
+            providers = self._find_ready_providers(compute)
+        self._allows_arrays &= min((one.protocol for one in providers), default=0) >= OWN_FILES_PROTOCOL
+        with self._journal.writing(), contextlib.ExitStack() as stack:
+            stack.callback(self._progress.clear)
+            self._resume(compute)
+            while not self.is_over:
+                self._start_some(compute)
+                while self.running and not self._look(compute):
+                    pass
+            self._results.endings |= {place: Ending(None, fault) for place, fault in self.lost.items()}
+            self._forget([place for place, end in self._results.endings.items() if self._may_end_otherwise(end)])
+
+    def _may_end_otherwise(self, ending: Ending) -> bool:
+        """Return whether a failed run is worth a new job next time. Any other failure is shown again for free."""
+        if not (ending.error and ending.element):
+            return False
+        program = self._drafts.template.program
+        is_exact = kind_of(program).is_repeatable(program) and not program.may_split
+        return not is_exact or ending.element.status == RunStatus.OUT_OF_FUEL
+
+    def _forget(self, places: Sequence[int]) -> None:
+        self._journal.add(*(JournalEntry(self._drafts.names[place], "", 0) for place in places))
+
+    def _resume(self, compute: Quorate) -> None:
+        """Take up the jobs that an earlier command has started for the waiting files."""
+        places = [part.places[0] for part in self._waiting]
+        if self._is_forced:
+            self._forget(places)
+            return
+        by_key: dict[str, dict[int, JournalEntry]] = defaultdict(dict)
+        for place in places:
+            if (entry := self._journal.earlier.get(self._drafts.names[place])) and entry.key:
+                by_key[entry.key][place] = entry
+        keyring = keyring_of(home_folder())
+        for key, entries in by_key.items():
+            if (job := keyring.job_under(key)) and can_give_result(compute, job.hex()):
+                view = compute.status(job.hex())
+                held_micro = MicroCredits(view.paid_micro if view.settled else view.price_max_micro)
+                draft = replace(self._drafts.template, budget_micro=held_micro, elements=view.elements)
+                elements = [entry.element for entry in entries.values()]
+                entry = next(iter(entries.values()))
+                self.running.append(StartedFiles(Part(list(entries)), draft, view.job, entry, elements=elements))
+        resumed = {place for started in self.running for place in started.part.places}
+        self._waiting.clear()
+        self._waiting.extend(Part([place]) for place in places if place not in resumed)
+
+    def _group(self) -> list[int]:
+        """Return the first waiting file, and those that can share a job with it."""
+        first = self._waiting[0].places[0]
+        count = min(self._array_files, ARRAY_BYTES // max(1, self._drafts.files[first].local.size_bytes))
+        if not self._allows_arrays:
+            return [first]
+        parts = takewhile(lambda part: part.places[0] not in self._alone, islice(self._waiting, count))
+        return [part.places[0] for part in parts] or [first]
+
+    def _observe(self, elements: Sequence[Element], fuel: int) -> None:
+        if not all(element.ok for element in elements):
+            return  # a run that fails early says nothing about the others
+        count = len(elements)
+        most = [ARRAY_FILES_MAX, count * ARRAY_FUEL // max(1, fuel)]
+        most.append(count * ARRAY_BYTES // max(1, measure_results(elements)))
+        if "output_bytes" not in self._drafts.template.left_open:
+            most.append(ARRAY_OUTPUT_BYTES_MAX // self._drafts.template.limits.output_bytes)
+        self._array_files = max(1, min(most))
+
+    def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
+        """Return the job of these files. It shares what is left of the budget with those that start beside it."""
+        draft = self._drafts.draft(places)
+        replicas = draft.proof.replicas
+        self._size_window(replicas)
+        if self._array_files == 1 or not self._allows_arrays:  # each job keeps only one slot busy
+            self._running_max = min(RUNNING_MAX, max(self._running_max, sum(self._slots) // replicas))
+        if self._budget_micro is not None:
+            jobs = max(1, min(-(-len(self._waiting) // len(places)), self._running_max - len(self.running)))
+            share_micro = max(1, (self._budget_micro - self._sum_bound_micro()) // jobs)
+            draft = replace(draft, budget_micro=MicroCredits(share_micro))
+        fitted = compute.fit(draft)
+        if fitted.quote.error == errors.UnaffordableJob.__name__ and self._budget_micro is not None:
+            said = "the budget, which is for all files together, does not cover the next job"
+            raise errors.UnaffordableJob(said, field="budget", fix="run it again with a higher --budget")
+        if fitted.quote.error:
+            raise error_named(fitted.quote.error, fitted.quote.detail)
+        return fitted
+
+    def _start(self, compute: Quorate) -> StartedFiles | None:
+        places = self._group()
+        fitted = None
+        if len(places) > 1:
+            with contextlib.suppress(errors.UserError, errors.JobError):  # a single job may still fit
+                fitted = self._fit(compute, places)
+        if fitted is None:
+            places = places[:1]
+            fitted = self._fit(compute, places)
+        draft = fitted.draft
+        if draft.hold == "shrunk" and self.running:
+            return None
+        self._announce(fitted)
+        self._announce = lambda fitted: None
+        # The journal comes first, so that no job exists which the next command could not find.
+        key = f"each-{secrets.token_hex(16)}"
+        names = (self._drafts.names[place] for place in places)
+        self._journal.add(*(JournalEntry(name, key, 0, element=element) for element, name in enumerate(names)))
+        job = compute.submit(draft, key)
+        for _ in places[1:]:
+            self._waiting.popleft()
+        part = self._waiting[0]._replace(places=places)
+        return StartedFiles(part, replace(draft, input=b""), job, elements=range(len(places)))
+
+    def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> _Runs:
+        runs = _Runs(result, result.elements(), compute.element_logs(started.job))
+        if started.draft.origin and started.draft.origin.script:
+            RunRecord(compute.origin_of(started.job), runs.elements).require_complete(None)
+        return runs
+
+    def _accept(self, compute: Quorate, started: StartedFiles, runs: _Runs) -> list[Part]:
+        result, elements, logs = runs
+        view = compute.status(started.job)
+        self.agreed.add(view.agreed)
+        self._observe(elements, result.outcome.accepted.fuel_bucket)
+
+        def explain(element: Element, log: bytes) -> errors.QuorateError | None:
+            return bad_end(view, compute.genesis.caps.limits, (element,), log, started.draft.origin)
+
+        return self._keep(started, elements, logs, explain, result.paid_micro // len(elements))
+
+    def _keep(
+        self,
+        started: StartedFiles,
+        elements: Sequence[Element],
+        logs: Sequence[bytes],
+        explain: Callable[[Element, bytes], errors.QuorateError | None],
+        share_micro: int,
+    ) -> list[Part]:
+        """Save the results of a part, and return what has to run again alone."""
+        self._progress.clear()
+        again = []
+        for place, index in zip(started.part.places, started.elements, strict=True):
+            element = elements[index]
+            if len(elements) > 1 and element.status in SHARED_LIMITS:
+                again.append(place)
+                continue
+            notes = [line for line in RunRecord(started.draft.origin, [element]).notes() if line not in self._noted]
+            self._noted.update(notes)
+            self._results.save(place, element, explain(element, logs[index]), started.job, share_micro)
+            self.ended_calls += 1
+            for text in filter(None, (logs[index].decode(errors="replace").removesuffix("\n"), *notes)):
+                self._show(text)
+        self._alone.update(again)
+        return [Part([place]) for place in again]
+
+    def _failed(self, started: StartedFiles, fault: errors.QuorateError) -> list[Part]:
+        """One run can end a whole array, for example by its time limit. So the files of that array run alone."""
+        self._alone.update(started.part.places)
+        if started.draft.elements > 1 and not isinstance(fault, errors.JobCancelled):
+            return [Part([place]) for place in started.part.places]
+        if isinstance(fault, errors.UnsentFiles | errors.BadScript):  # other providers would find the same
+            started = replace(started, part=started.part._replace(is_second_try=True), resumed=None)
+        return super()._failed(started, fault)
+
+    def _add_price(self, started: StartedFiles, price_micro: int) -> None:
+        super()._add_price(started, price_micro)
+        if started.resumed:
+            self._results.earlier_micro += price_micro
+        else:
+            self.paid_micro += price_micro
