@@ -89,6 +89,7 @@ OTHERS = {
     "node/machines.json": "cli.machines.managed_machines:Machine",
     "added model": "execute.functions.added.records:_Record",
     "cache record": "execute.packages.cache:CacheRecord",
+    "each result": "client.each.file_results:SavedRun",
     "hosted run": "cli.hosts.tickets:Ticket",
     "project state": "publishing.project_record:ProjectState",
     "project step": "publishing.step_results:StepResult",

@@ -44,7 +44,8 @@ ARRAY_FILES_MAX = 64
 ARRAY_FUEL = 2**35
 ARRAY_BYTES = 16 * MIB
 """An array is meant to compute for a few seconds, and to have files and results of at most this size."""
-SHARED_LIMITS = (RunStatus.OUT_OF_FUEL, RunStatus.OUTPUT_LIMIT)
+SHARED_LIMITS: dict[str, str] = {RunStatus.OUT_OF_FUEL: "fuel", RunStatus.OUTPUT_LIMIT: "output_bytes"}
+"""The elements of an array share these limits, unless the user has named them."""
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
@@ -104,10 +105,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         try:
             elements, logs, fuel = run(started.draft)
         except errors.JobError as fault:
-            if started.draft.elements > 1:
-                return self._failed(started, fault)
-            self._results.endings[started.part.places[0]] = Ending(None, fault)
-            return []
+            return self._failed(started, fault)
         self._observe(elements, fuel)
         return self._keep(started, elements, logs, lambda one, log: error_of(started.draft, (one,), log), 0)
 
@@ -220,7 +218,8 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         key = f"each-{secrets.token_hex(16)}"
         names = (self._drafts.names[place] for place in places)
         self._journal.add(*(JournalEntry(name, key, 0, element=element) for element, name in enumerate(names)))
-        job = compute.submit(draft, key)
+        # The program is chosen, and each use of the key would hash the other choices again.
+        job = compute.submit(draft if draft.lanes else replace(draft, choices=()), key)
         for _ in places[1:]:
             self._waiting.popleft()
         part = self._waiting[0]._replace(places=places)
@@ -256,7 +255,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         again = []
         for place, index in zip(started.part.places, started.elements, strict=True):
             element = elements[index]
-            if len(elements) > 1 and element.status in SHARED_LIMITS:
+            if len(elements) > 1 and SHARED_LIMITS.get(element.status) in started.draft.left_open:
                 again.append(place)
                 continue
             notes = [line for line in RunRecord(started.draft.origin, [element]).notes() if line not in self._noted]
@@ -273,6 +272,10 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._alone.update(started.part.places)
         if started.draft.elements > 1 and not isinstance(fault, errors.JobCancelled):
             return [Part([place]) for place in started.part.places]
+        if isinstance(fault, errors.RunTimeout) or not started.job:  # it is this file's fault, so the others go on
+            self._results.endings[started.part.places[0]] = Ending(None, fault, started.job)
+            self.ended_calls += 1
+            return []
         if isinstance(fault, errors.UnsentFiles | errors.BadScript):  # other providers would find the same
             started = replace(started, part=started.part._replace(is_second_try=True), resumed=None)
         return super()._failed(started, fault)
