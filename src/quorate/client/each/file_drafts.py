@@ -101,7 +101,9 @@ class FileDrafts:
         self._builder = builder
         self._draft_script = draft_script
         self._given = decode(template.input, RunInput)
-        self._shared = {file.path for file in (*self._given.workspace.files, *template.local_files)}
+        self._shared = {file.path for file in self._given.workspace.files} | {
+            file.path for file in template.local_files
+        }
         self._arrays: dict[int, Draft] = {}
         # Neither money nor patience changes a result, so more of them must not repeat the finished runs.
         timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1)

@@ -240,7 +240,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         def explain(element: Element, log: bytes) -> errors.QuorateError | None:
             return bad_end(view, compute.genesis.caps.limits, (element,), log, started.draft.origin)
 
-        return self._keep(started, elements, logs, explain, result.paid_micro // len(elements))
+        return self._keep(started, elements, logs, explain, result.paid_micro)
 
     def _keep(
         self,
@@ -248,7 +248,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         elements: Sequence[Element],
         logs: Sequence[bytes],
         explain: Callable[[Element, bytes], errors.QuorateError | None],
-        share_micro: int,
+        paid_micro: int,
     ) -> list[Part]:
         """Save the results of a part, and return what has to run again alone."""
         self._progress.clear()
@@ -260,6 +260,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
                 continue
             notes = [line for line in RunRecord(started.draft.origin, [element]).notes() if line not in self._noted]
             self._noted.update(notes)
+            share_micro = (paid_micro + index) // len(elements)  # these shares add up exactly
             self._results.save(place, element, explain(element, logs[index]), started.job, share_micro)
             self.ended_calls += 1
             for text in filter(None, (logs[index].decode(errors="replace").removesuffix("\n"), *notes)):
