@@ -13,6 +13,7 @@ from quorate.client.legacy_policy import FirstDemands
 from quorate.client.records.draft_origin import OnUnsent, Origin
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.execute.containers.task import START_VARIABLE, is_revised
 from quorate.execute.kinds import kind_of
 from quorate.execute.runtimes.published import is_preloaded
 from quorate.model import job as model
@@ -307,6 +308,9 @@ class Draft:
         It covers the plaintext, so it never leaves this machine. It does not cover `left_open`, because the network may
         have changed by the next submission.
         """
+        older = tuple(choice for choice in self.choices if not is_revised(choice[0]))
+        if 0 < len(older) < len(self.choices):
+            return self._build_unrevised(older).fingerprint
         rest = {
             name: getattr(self, name)
             for name in self.__dataclass_fields__
@@ -326,6 +330,14 @@ class Draft:
         given = rest.pop("split").fingerprint if self.split else blob_digest(self._own_input())
         rest |= {"seed": self.origin.seed} if self.origin and self.origin.seed else {}
         return digest("draft", msgspec.json.encode(rest, order="deterministic"), given)
+
+    def _build_unrevised(self, choices: tuple[tuple[Program, bytes], ...]) -> Draft:
+        """Return the draft of a container as release 0.5.0 made it, so that a key names its job after an upgrade."""
+        given = decode(self.input, RunInput)
+        variables = tuple(one for one in given.workspace.environment if not one.startswith(f"{START_VARIABLE}="))
+        workspace = msgspec.structs.replace(given.workspace, environment=variables)
+        content = encode(msgspec.structs.replace(given, workspace=workspace))
+        return replace(self, program=choices[0][0], choices=choices if choices[1:] else (), input=content)
 
     def _own_input(self) -> bytes:
         """The input without a script's starter, which changes with each release and with the times of the files.

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any
+from typing import IO, Any
 
 from blake3 import blake3
 
@@ -127,6 +127,15 @@ def body_digest(tag: str, body: bytes) -> Digest:
 def blob_digest(data: bytes) -> Digest:
     """Plain BLAKE3-256, the address of content."""
     return Digest(blake3(data).digest())
+
+
+def stream_digest(stream: IO[bytes]) -> Digest:
+    """Return the `blob_digest` of a whole file, without holding it in memory."""
+    hasher = blake3()
+    stream.seek(0)
+    while piece := stream.read(1 << 20):
+        hasher.update(piece)
+    return Digest(hasher.digest())
 
 
 EMPTY_BLOB = blob_digest(b"")

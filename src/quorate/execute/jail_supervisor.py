@@ -89,7 +89,7 @@ def _work(line: socket.socket) -> frames.Frame:
         orders += _reader.feed(data)
     match orders:
         case [messages.UnpackImage() as order]:
-            return _unpacked(order)
+            return _unpacked(order, handles)
         case [messages.RunCommand() as command]:
             return messages.CommandEnded(run(command, lambda news: line.sendall(frames.encode(news)), handles))
     raise WorldError(
@@ -97,14 +97,14 @@ def _work(line: socket.socket) -> frames.Frame:
     )
 
 
-def _unpacked(order: messages.UnpackImage) -> messages.ImageUnpacked:
+def _unpacked(order: messages.UnpackImage, handles: list[int]) -> messages.ImageUnpacked:
     """Even a mistake in the handling of paths could not write outside: the folder is the root of this process."""
     here = PROCESSORS[worker_jail.machine_name()]
     os.chroot(".")
     worker_jail.drop_privileges()
     worker_jail.lower_limits({resource.RLIMIT_DATA: UNPACKING_MEMORY_BYTES})
     os.nice(worker_jail.JailPolicy().niceness)
-    image = read_image(order.archive)
+    image = read_image(os.fdopen(handles[0], "rb") if handles else order.archive)
     if image.processor != here:
         fix = f"docker build --platform linux/{here}"
         raise InvalidField(
@@ -113,7 +113,7 @@ def _unpacked(order: messages.UnpackImage) -> messages.ImageUnpacked:
             limit=here,
             fix=fix,
         )
-    return unpack(image, Path("/"), order.room_bytes, is_pinned=order.is_pinned)
+    return unpack(image, Path("/"), order.room_bytes, is_pinned=order.is_pinned, is_revised=order.is_revised)
 
 
 if __name__ == "__main__":

@@ -85,6 +85,8 @@ class ProgramKind:
     """Whether providers compile it as a WebAssembly module, so that a client can validate it first."""
     reads_data = False
     """Whether its guests can read data sets."""
+    copies_data = False
+    """Whether its engine reads all of a data set before the run."""
     has_wheels = False
     """Whether the bytes of its program are a `WheelLock`."""
     runs_in_enclave = False
@@ -135,6 +137,10 @@ class ProgramKind:
     def count_sealable(self, program: Program, output_media: str) -> int:
         """Returns how many of `program.modules`, counted from the end, a private job can encrypt. The engine must not
         write those to a disk in plaintext."""
+        return 0
+
+    def estimate_unpacking_ms(self, module: bytes) -> int:
+        """Return the time that a provider gets to unpack the program after it has fetched it."""
         return 0
 
     def is_bare(self, program: Program) -> bool:

@@ -37,7 +37,12 @@ class RunRequest:
     same_processor: bool = False
     """Of a native script: all providers have processors of one maker."""
     container: bool = False
-    """Whether `program` is a saved image. `arguments` are then the whole command, or empty for the image's own."""
+    """Whether `program` is a saved image. `arguments` are then the whole command if they begin with a program, and
+    otherwise go to the image's entry point. Without them, the image's own command runs."""
+    use_entrypoint: bool = False
+    """Whether `arguments` go to the image's entry point even if they begin with a program, as in Docker."""
+    entrypoint_files: Sequence[Named] = ()
+    """Files that are sent only if `arguments` go to the entry point, because the first of them is then no program."""
     repeatable: bool = False
     """Says that every run of the container writes the same bytes, so that providers can vote."""
     one_in: int | None = None

@@ -12,6 +12,7 @@ import os
 import re
 import time
 from collections.abc import Sequence
+from functools import partial
 
 from quorate.client.data.data_files import DataSource
 from quorate.client.data.datasets import DataProgress, DataSets
@@ -36,19 +37,24 @@ class AutomaticData:
         self._sets = sets
         self._keyring = keyring
 
-    async def upload(self, files: Sequence[LocalFile], progress: DataProgress | None) -> DataSet:
-        """Send what the node lacks of the files, and return their data set. Raises UnreadableFile and DiskFull."""
-        places = (os.fsencode(text) for file in files for text in (file.path, file.source))
-        name = f"auto-{digest('data content', *places).hex()[:12]}"
+    async def upload(self, files: Sequence[LocalFile], progress: DataProgress | None, content: bytes = b"") -> DataSet:
+        """Send what the node lacks of the files, and return their data set. Raises UnreadableFile and DiskFull.
+
+        `content` is a digest of the files, if the caller knows one. It then names the set, and nothing is read if the
+        node has all of it.
+        """
+        places = [os.fsencode(text) for file in files for text in (file.path, file.source)]
+        name = f"auto-{(content or digest('data content', *places)).hex()[:12]}"
         origin = files[0].source if len(files) == 1 else os.path.commonpath([file.source for file in files])
         source = await asyncio.to_thread(DataSource, files, origin)
         await self._remove_unused(name, SETS_KEPT - 1)
+        add = partial(self._sets.add_in_turn, source, name, progress, is_named_by_content=bool(content))
         try:
-            return await self._sets.add_in_turn(source, name, progress)
+            return await add()
         except DiskFull:
             if not await self._remove_unused(name, 0):
                 raise
-        return await self._sets.add_in_turn(source, name, progress)
+        return await add()
 
     async def _remove_unused(self, wanted: str, kept_count: int) -> bool:
         """Remove the other automatic sets, except for the `kept_count` newest ones. Return whether any was removed.

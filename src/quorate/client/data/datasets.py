@@ -82,7 +82,9 @@ class DataSets:
         with self._alone(name):
             return (await self._add(source, name, fresh, progress))[1]
 
-    async def add_in_turn(self, source: DataSource, name: str, progress: DataProgress | None) -> DataSet:
+    async def add_in_turn(
+        self, source: DataSource, name: str, progress: DataProgress | None, *, is_named_by_content: bool = False
+    ) -> DataSet:
         """Add a data set like `add`, but first wait while another process sends a set of this name."""
         with contextlib.ExitStack() as held:
             while True:
@@ -93,7 +95,19 @@ class DataSets:
                     if fault.fix != WAIT_FOR_OTHER:
                         raise
                 await asyncio.sleep(LOCK_POLL_S)
+            if is_named_by_content and (whole := await self._find_whole(name)):
+                return whole
             return (await self._add(source, name, False, progress))[0].data
+
+    async def _find_whole(self, name: str) -> DataSet | None:
+        """Return the data set of this name if the node has all of its chunks."""
+        with contextlib.suppress(UnknownData, WrongKey):
+            data = self._keyring.data(name).data
+            held = await self._api.ask(data_sets.held_data, None)
+            if _public(data) in {one.digest for one in held if not one.missing_chunks}:
+                self._keyring.touch_data(name)
+                return data
+        return None
 
     async def _add(
         self, source: DataSource, name: str, fresh: bool, progress: DataProgress | None

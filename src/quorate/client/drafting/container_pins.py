@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import islice
 
-from quorate.execute.containers.archive import PIECE_BYTES, SavedImage, damage_named, entries
+from quorate.client.drafting.checked_images import CheckedImage
+from quorate.execute.containers.archive import PIECE_BYTES, SavedImage, damage_named, entries, read_image
 from quorate.execute.containers.layers import PRELOAD, LayerFile, RootTree
 from quorate.execute.containers.task import PINNED_PROCESSOR
 from quorate.execute.determinism.pinning import GLIBC_MIN
 
 REAL = "sees the real clock and real random numbers"
+PIECES_MAX = 128
+"""Only so much of a program is searched, because it is held in memory."""
 _PT_INTERP, _SEGMENT_BYTES = b"\3\0\0\0", 56
 
 
-def can_pin(image: SavedImage, tree: RootTree, program: str, note: Callable[[str], None]) -> bool:
+def can_pin(image: CheckedImage, program: str, note: Callable[[str], None]) -> bool:
     """`program` is the path of the command in the image, or empty. What the pins miss is said in a note."""
-    if why := _unfit_image(image, tree):
+    if why := image.recall("pins", lambda stream: _unfit_image(read_image(stream), image.tree)):
         note(f"the image {why}, so it {REAL}")
         return False
-    file = tree.file(program)
-    if file and (why := _unfit_program(_content(image, file))):
+    if file := image.tree.file(program):
+        why = image.recall(f"pins {file}", lambda stream: _unfit_program(_content(read_image(stream), file)))
+    if why:
         note(f"{program[:80]!r} {why}, so it {REAL}")
     return True
 
@@ -56,4 +61,4 @@ def _content(image: SavedImage, file: LayerFile) -> bytes:
     header, tar = next(found for place, found in enumerate(entries(image.layers[file.layer])) if place == file.place)
     stream = tar.extractfile(header)
     assert stream is not None
-    return b"".join(iter(lambda: stream.read(PIECE_BYTES), b""))
+    return b"".join(islice(iter(lambda: stream.read(PIECE_BYTES), b""), PIECES_MAX))

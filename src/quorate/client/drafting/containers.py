@@ -5,74 +5,134 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+import shlex
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
+from quorate.client.drafting.checked_images import CheckedImage, check_image
 from quorate.client.drafting.container_pins import can_pin
-from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import blob_digest
-from quorate.errors import InvalidField, PolicyRefused, TooLarge
-from quorate.execute.containers.archive import FIELD, SavedImage, read_image
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused
+from quorate.execute.containers.archive import FIELD, SavedImage
 from quorate.execute.containers.layers import WORK, RootTree
-from quorate.execute.containers.task import container_entry
+from quorate.execute.containers.task import START_VARIABLE, LargeImage, container_entry
 from quorate.execute.determinism.pinning import pins_digest
-from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
+from quorate.files.user_notes import ImportantNote
+from quorate.model.large_files import LocalFile
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
+from quorate.model.workspace import PACKAGES
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.job_files import listed
+from quorate.scripts.request import RunRequest
 
+IMAGE_PATH = PACKAGES + "image"
+"""The name of a large image in its data set. The program does not see it."""
 USUAL_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/tmp"}
 REGISTRY_NAME = re.compile(r"[a-z0-9][\w./:@-]*")
+SCRIPT_SUFFIXES = ("", ".sh", ".bash")
 ARCHIVE_SUFFIXES = (".tar", ".gz", ".tgz", ".zst", ".oci")
 
 
 class ContainerStart(NamedTuple):
-    """`command` and `environment` are complete. `choices` has the programs with their bytes, the best first."""
+    """`request` has the whole command as its arguments, and the whole environment. `choices` has the programs with
+    their bytes, the best first. A large image is in `local_files`."""
 
     choices: tuple[tuple[Program, bytes], ...]
-    command: Sequence[str]
-    environment: Mapping[str, str]
+    request: RunRequest
+    local_files: tuple[LocalFile, ...]
 
 
-def container_start(
-    image: str | os.PathLike[str],
-    command: Sequence[str],
-    environment: Mapping[str, str],
-    *,
-    repeatable: bool,
-    note: Callable[[str], None],
-) -> ContainerStart:
-    """Without a `command`, the image's own runs. Raises a UserError."""
-    archive = _archive(os.fspath(image))
-    saved = read_image(archive)
-    tree = RootTree(saved)
-    own = {name: value for name, _, value in (entry.partition("=") for entry in saved.environment)}
-    environment = {**USUAL_ENVIRONMENT, **own, **environment}
-    folder = _image_folder(saved, tree, command, note)
-    command = command or saved.command
+def container_start(request: RunRequest) -> ContainerStart:
+    """Check the image of a request, and decide how it starts. Raises a UserError."""
+    if request.data:
+        raise ContradictoryOptions(
+            "a container program cannot read data sets", field="data", fix="send the files with --file or --dir"
+        )
+    image = check_image(_image_path(os.fspath(request.program)), request.note)
+    own = {name: value for name, _, value in (entry.partition("=") for entry in image.settings.environment)}
+    environment = {**USUAL_ENVIRONMENT, **own, **request.environment}
+    if request.arguments and not _goes_to_entrypoint(image, request, environment["PATH"]):
+        command = request.arguments
+        folder = _image_folder(image.settings, image.tree, command, request.note)
+    elif request.arguments:
+        command = (*image.settings.entrypoint, *request.arguments)
+        bare = image.settings._replace(command=image.settings.entrypoint)
+        folder = _image_folder(bare, image.tree, (), request.note)
+        request = replace(request, files=(*request.files, *request.entrypoint_files))
+    else:
+        command = image.settings.command
+        folder = _image_folder(image.settings, image.tree, (), request.note)
     if not command:
         raise InvalidField(
             "the image does not specify a command to run",
             field="command",
             fix="pass the command after --, as in: -- tool in.svg",
         )
-    path = _program_path(tree, command[0], environment["PATH"], folder)
-    program = Program(
-        kind=CONTAINER,
-        digest=blob_digest(archive),
-        size_bytes=len(archive),
-        profile=REPEATABLE if repeatable else "command",
-        entry=container_entry(saved.processor, in_workdir=bool(folder)),
-        wasm_tier="none",
-        dependencies=(),
-        given=GIVEN,
-    )
-    choices = [(program, archive)]
-    if repeatable and can_pin(saved, tree, path, note):
-        entry = container_entry(saved.processor, in_workdir=bool(folder), pins=pins_digest())
-        choices.insert(0, (msgspec.structs.replace(program, kind=PINNED_CONTAINER, entry=entry), archive))
-    return ContainerStart(tuple(choices), command, environment)
+    environment.pop(START_VARIABLE, None)  # the sandbox sets it in any case
+    if folder:
+        environment[START_VARIABLE] = folder
+    path = _program_path(image.tree, command[0], environment["PATH"], folder)
+    is_pinned = request.repeatable and can_pin(image, path, request.note)
+    choices = _list_choices(image, repeatable=request.repeatable, is_pinned=is_pinned, in_workdir=bool(folder))
+    large = LocalFile(IMAGE_PATH, str(image.path), image.status.st_size, image.status.st_mtime_ns)
+    request = replace(request, arguments=command, environment=environment)
+    return ContainerStart(choices, request, (large,) if image.is_large else ())
+
+
+def _list_choices(
+    image: CheckedImage, *, repeatable: bool, is_pinned: bool, in_workdir: bool
+) -> tuple[tuple[Program, bytes], ...]:
+    """Return the programs that can run the image, the best first. Only a small one has those of release 0.5.0."""
+    module, digest = image.content, image.digest
+    if image.is_large:
+        module = msgspec.json.encode(LargeImage(image.digest, image.tree.disk_bytes))
+        digest = blob_digest(module)
+    kinds = {PINNED_CONTAINER: pins_digest(), CONTAINER: b""} if is_pinned else {CONTAINER: b""}
+    choices = []
+    for kind, pins in kinds.items():
+        entries = [container_entry(image.settings.processor, is_revised=True, pins=pins)]
+        if not image.is_large:
+            entries.append(container_entry(image.settings.processor, in_workdir=in_workdir, pins=pins))
+        for entry in entries:
+            profile = REPEATABLE if repeatable else "command"
+            choices.append((Program(kind, digest, len(module), profile, entry, "none", (), GIVEN), module))
+    return tuple(choices)
+
+
+def _goes_to_entrypoint(image: CheckedImage, request: RunRequest, search_path: str) -> bool:
+    """Return whether the arguments follow the image's entry point. If they skip it, say so in a note."""
+    entrypoint, given, tree = image.settings.entrypoint, request.arguments, image.tree
+    if request.use_entrypoint and not entrypoint:
+        raise InvalidField("the image has no entry point", field="use-entrypoint", fix="omit this option")
+    if request.use_entrypoint or not entrypoint:
+        return request.use_entrypoint
+    places = _list_places(given[0], search_path, tree.folder)
+    program = next(filter(tree.can_execute, places), "")
+    if not program and not _is_sent_program(request, places, tree.folder):
+        return True
+    own = next(filter(tree.can_execute, _list_places(entrypoint[0], search_path, tree.folder)), "")
+    is_typed_out = program and tree.file(program) == tree.file(own) and Path(program).name == Path(own).name
+    if not (is_typed_out and list(given[1 : len(entrypoint)]) == list(entrypoint[1:])):
+        said = f"{given[0][:40]} is a program, so the image's entry point is skipped: {shlex.join(entrypoint)[:80]}"
+        option = "--use-entrypoint" if request.command_with else "use_entrypoint=True"
+        request.note(ImportantNote(f"{said}; pass {option} to run the command through it, as Docker does"))
+    return False
+
+
+def _is_sent_program(request: RunRequest, places: Sequence[str], start: str) -> bool:
+    """Return whether one of the `places` is a program among the job's files. A script may lack `#!`, so only the
+    suffix of a file that is not executable can say that it is data."""
+    paths = {os.path.relpath(place, top) for place in places for top in (f"/{WORK}", start or f"/{WORK}")}
+    for file in listed(request.files, request.folders, Sieve(keeps_packages=True)):
+        if file.path in paths:
+            is_data = Path(file.path).suffix not in SCRIPT_SUFFIXES and not os.access(file.source, os.X_OK)
+            with file.source.open("rb") as stream:
+                return not is_data or stream.read(4).startswith((b"#!", b"\x7fELF"))
+    return False
 
 
 def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note: Callable[[str], None]) -> str:
@@ -92,24 +152,25 @@ def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note:
     return ""
 
 
-def _archive(name: str) -> bytes:
+def _image_path(name: str) -> Path:
     if not os.path.lexists(name) and REGISTRY_NAME.fullmatch(name) and not name.endswith(ARCHIVE_SUFFIXES):
         raise PolicyRefused(
             f"{name} is not a file, and Quorate does not pull images from a registry",
             field=FIELD,
             fix=f"run docker save {name} -o tool.tar, then pass --container tool.tar",
         )
-    try:
-        return content_of(Path(name), FIELD, GUARD.module_bytes, "build it on a smaller base image")
-    except TooLarge as fault:
-        fix = "compress it with gzip or zstd, or use a smaller base image"
-        raise TooLarge(f"{name}: {fault.message}", field=FIELD, limit=fault.limit, fix=fix) from None
+    return Path(name)
+
+
+def _list_places(name: str, search_path: str, start: str) -> list[str]:
+    """Return the paths at which the sandbox looks for a program."""
+    places = [name] if "/" in name else [f"{folder or '.'}/{name}" for folder in search_path.split(":")]
+    return [os.path.join(start or f"/{WORK}", place) for place in places]
 
 
 def _program_path(tree: RootTree, name: str, search_path: str, start: str) -> str:
     """Empty if the program can only be among the files that are sent."""
-    places = [name] if "/" in name else [f"{folder or '.'}/{name}" for folder in search_path.split(":")]
-    paths = [os.path.join(start or f"/{WORK}", place) for place in places]
+    paths = _list_places(name, search_path, start)
     found = next(filter(tree.can_execute, paths), "")
     if not found and not any(path.startswith((f"/{WORK}/", f"{start or WORK}/")) for path in paths):
         fix = "pass its full path in the image, or ./NAME for a file that you send"

@@ -95,9 +95,9 @@ class Fitted(NamedTuple):
 
 
 def wheels_ms(program: Program, module: bytes) -> int:
-    """What the transfer clock allows a provider for fetching and preparing the packages of a program."""
+    """What the transfer clock allows a provider for fetching and preparing the packages or the image of a program."""
     if not (module and kind_of(program).has_wheels):
-        return 0
+        return kind_of(program).estimate_unpacking_ms(module)
     fetch_ms = sum(package.size_bytes for package in lock_of(module).packages) // WHEEL_BYTES_PER_MS
     return fetch_ms + sum(list_build_times_ms(program, module))
 

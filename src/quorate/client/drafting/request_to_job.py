@@ -34,6 +34,7 @@ from quorate.client.lanes import ScriptLanes
 from quorate.client.records.draft_origin import SeedKind
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
+from quorate.execute.containers.task import is_revised
 from quorate.execute.functions.task import NAME
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
@@ -42,6 +43,7 @@ from quorate.files.job_paths import JobFolders
 from quorate.files.script_source import command_source, python_source
 from quorate.files.user_notes import ImportantNote, ProgressNote
 from quorate.model.environment_lock import PYTHON_2_VERSION
+from quorate.model.large_files import LocalFile
 from quorate.model.run_settings import STEPS_MAX
 from quorate.model.workspace import RunFile, Workspace, path_fault
 from quorate.scripts.excluded_files import Sieve
@@ -71,7 +73,7 @@ PYTHONS = ("python", "python3")
 class Runnable(NamedTuple):
     """A builder that has its program. `name` is the program's first argument, and `files` travel with it, such as a
     script. A `pure` program has no use for a workspace. Scripts have `steps`. If their lane is still open, `files`
-    lacks their packages."""
+    lacks their packages. A container has its `image` if that is large."""
 
     builder: Builder
     name: str
@@ -79,6 +81,7 @@ class Runnable(NamedTuple):
     pure: bool = False
     steps: tuple[JobStep, ...] = ()
     has_lanes: bool = False
+    image: tuple[LocalFile, ...] = ()
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
@@ -97,6 +100,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         refuse_native_options(request)
     if request.container:
         request, runnable = _container(request)
+    elif request.use_entrypoint:
+        raise InvalidField("only a container has an entry point", field="use-entrypoint", fix="omit this option")
     elif request.repeatable:
         raise InvalidField(
             "only a container needs --repeatable",
@@ -125,7 +130,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     if not sees_project:
         _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data or data.local_files:
-        builder.workspace(workspace, runnable.name).local_files(data.local_files)
+        builder.workspace(workspace, runnable.name).local_files(data.local_files + runnable.image)
         script = runnable.steps[0].path if runnable.steps else ""
         origin = origin_of(request, workspace, runnable.steps, read_ns)
         sent = (*origin.sent, *filter(None, sieve.folders))
@@ -326,15 +331,15 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     """Also returns the request, with the arguments and the environment that the image adds."""
     from quorate.client.drafting.containers import container_start  # other jobs should not wait for tarfile and gzip
 
-    start = container_start(
-        request.program, request.arguments, request.environment, repeatable=request.repeatable, note=request.note
-    )
+    start = container_start(request)
     request.note(
         ImportantNote("the image is not sealed; it runs on the provider's kernel, which is the only security boundary")
     )
-    builder = Builder().any_program(*start.choices) if start.choices[1:] else Builder().program(*start.choices[0])
-    runnable = Runnable(builder, start.command[0])
-    return replace(request, arguments=start.command[1:], environment=start.environment), runnable
+    # A draft that is submitted without `Client.fit` keeps this program, so all providers should offer it.
+    usual = min(start.choices, key=lambda choice: is_revised(choice[0]))
+    builder = Builder().any_program(*start.choices).program(*usual)
+    name, *arguments = start.request.arguments
+    return replace(start.request, arguments=arguments), Runnable(builder, name, image=start.local_files)
 
 
 def _runnable(request: RunRequest) -> Runnable:

@@ -369,7 +369,7 @@ def pool_settings(slots: int, memory_bytes: int) -> PoolSettings:
 
 
 def _engine(task: Task, slots: int, stack: AsyncExitStack, note: Callable[[str], None] = lambda line: None) -> Engine:
-    return _choose_native_engine(slots, note) if task.profile == NATIVE else _build_pool(task, slots, stack)
+    return _choose_native_engine(slots, note) if task.profile == NATIVE else _build_pool(task, slots, stack, note)
 
 
 def _build_native_engine(slots: int) -> NativeScripts:
@@ -409,9 +409,9 @@ def require_providers_sandbox(draft: Draft) -> None:
         )
 
 
-def _build_pool(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
+def _build_pool(task: Task, slots: int, stack: AsyncExitStack, note: Callable[[str], None]) -> Engine:
     """Return the engine of a program that is no native script. Its code is imported here, so scripts do not wait."""
-    from quorate.execute.containers.engine import Containers, temporary_place
+    from quorate.execute.containers.engine import OwnContainers
     from quorate.execute.containers.task import ContainerTask
     from quorate.execute.functions.task import FunctionTask
     from quorate.execute.functions.worker import FunctionWorker
@@ -428,7 +428,7 @@ def _build_pool(task: Task, slots: int, stack: AsyncExitStack) -> Engine:
         return WithWarmWorkers(pool, settings, ModelWorker, FunctionWorker)
     if not isinstance(task, ContainerTask):
         return pool
-    return WithSandbox(pool, Containers(Path(stack.enter_context(temporary_place())) / "roots", slots))
+    return WithSandbox(pool, OwnContainers(slots, stack, note))
 
 
 def describe_execution(

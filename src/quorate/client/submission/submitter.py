@@ -51,6 +51,7 @@ from quorate.errors import (
     UserError,
     WorldError,
 )
+from quorate.execute.containers.task import is_revised
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
 from quorate.model.minimum_protocol import protocol_of
@@ -363,7 +364,8 @@ class Submitter:
             return None
         assume_data_set(draft)  # refuses a job that cannot have a data set, before anything is read
         sets = DataSets(self._draw_verifier.identity, self._keyring, self._api, self.draw)
-        return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress)
+        content = draft.program.digest if is_revised(draft.program) else b""  # such a program names its image
+        return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress, content)
 
     async def _require_members(self, draft: Draft) -> None:
         """Refuse a job that cannot get the operators that it needs, before anything of its input is sent."""

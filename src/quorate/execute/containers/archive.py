@@ -26,11 +26,14 @@ else:
     from backports import zstd
 
 FIELD = "container"
-UNPACKED_BYTES_MAX = 1024 * MIB
-ENTRIES_MAX = 200_000
+UNPACKED_BYTES_MAX = 16_384 * MIB
+ENTRIES_MAX = 500_000
 LAYERS_MAX = 128
 PIECE_BYTES = MIB
 """The most that is read at once. So it is also the limit for a header of tar, and for a JSON document."""
+LISTING_BYTES_MAX = 32 * MIB
+"""The limit for the headers of the outer archive together, and again for its small files that are kept in memory."""
+GLOBAL_HEADERS_MAX = 64
 INDEX_DEPTH_MAX = 3
 PROCESSORS = {"x86_64": "amd64", "aarch64": "arm64"}
 """What the jail calls a processor, and what an image calls it."""
@@ -85,10 +88,11 @@ class _ImageConfig(msgspec.Struct):
 
 
 class ImageLayer(NamedTuple):
-    """The file of a layer in the archive, and the digest that it must have once it is decompressed."""
+    """The file of a layer, the digest that it must have once it is decompressed, and its place in the archive."""
 
     stream: IO[bytes]
     digest: str
+    offset: int
 
 
 class SavedImage(NamedTuple):
@@ -97,17 +101,18 @@ class SavedImage(NamedTuple):
     command: tuple[str, ...]
     layers: tuple[ImageLayer, ...]
     working_dir: str
+    entrypoint: tuple[str, ...]
+    """The first words of `command`, which Docker also puts before the user's arguments."""
+
+    def order_layers(self) -> list[tuple[int, ImageLayer]]:
+        """Return the numbered layers in the order of the archive. A step back would decompress all of it again."""
+        return sorted(enumerate(self.layers), key=lambda numbered: numbered[1].offset)
 
 
-def read_image(archive: bytes) -> SavedImage:
+def read_image(archive: bytes | IO[bytes]) -> SavedImage:
     """Raises a UserError unless `archive` holds one image for Linux, on a processor that providers can have."""
     with damage_named():
-        outer = _tar(io.BytesIO(archive))
-        members = {}
-        for number, member in enumerate(outer):
-            require_entries(number)
-            members[member.name.removeprefix("./")] = member
-        files = _ArchiveFiles(outer, members)
+        files = _list_files(io.BytesIO(archive) if isinstance(archive, bytes) else archive)
         paths = files.only_image()
         config = files.document(paths.config, _ImageConfig)
         _require_platform(config)
@@ -119,33 +124,66 @@ def read_image(archive: bytes) -> SavedImage:
                 fix="merge some of the layers",
             )
         named = zip(paths.layers, config.rootfs.diff_ids, strict=True)
-        layers = tuple(ImageLayer(files.stream(path), digest) for path, digest in named)
+        layers = tuple(ImageLayer(files.stream(path), digest, files.members[path].offset) for path, digest in named)
     start = config.config or _StartSettings()
-    command = (*(start.entrypoint or ()), *(start.cmd or ()))
-    return SavedImage(config.architecture, start.env or (), command, layers, start.working_dir or "/")
+    entrypoint = start.entrypoint if start.entrypoint and start.entrypoint != ("",) else ()  # [""] resets it
+    command = (*entrypoint, *(start.cmd or ()))
+    return SavedImage(config.architecture, start.env or (), command, layers, start.working_dir or "/", entrypoint)
 
 
-def require_sound_layers(image: SavedImage) -> None:
-    """Raises a UserError if a layer is not the one that the image names, or if all together are too large."""
-    size = 0
-    for number, layer in enumerate(image.layers, 1):
-        stream, found = _decompressed(layer.stream), hashlib.sha256()
-        while piece := stream.read(PIECE_BYTES):
-            found.update(piece)
-            size += len(piece)
-            require_unpacked_bytes(size)
-        if f"sha256:{found.hexdigest()}" != layer.digest:
+class LayerCheck:
+    """Lists and hashes a layer in one pass. Its `position` counts on from the bytes of the layers before it."""
+
+    def __init__(self, layer: ImageLayer, position: int) -> None:
+        self.position = position
+        self._layer = layer
+        self._stream = _decompressed(layer.stream)
+        self._hash = hashlib.sha256()
+
+    def list_entries(self, number: int) -> Iterator[tarfile.TarInfo]:
+        """Yield the entries, and then raise a UserError if layer `number` is not the one that the image names."""
+        tar = _tar(cast(IO[bytes], self))
+        yield from _read_headers(tar)
+        while self.read(PIECE_BYTES):
+            require_unpacked_bytes(self.position)
+        if f"sha256:{self._hash.hexdigest()}" != self._layer.digest:
             raise InvalidField(
                 f"the container image is damaged: layer {number} does not match the digest that the image lists for it",
                 field=FIELD,
                 fix=SAVE_AGAIN,
             )
 
+    def read(self, size: int) -> bytes:
+        piece = self._stream.read(size)
+        self._hash.update(piece)
+        self.position += len(piece)
+        return piece
+
+    def seek(self, position: int) -> int:
+        if position < self.position:
+            raise ValueError("a header has a negative size")
+        while self.read(min(PIECE_BYTES, position - self.position)):
+            pass
+        return self.position
+
+    def tell(self) -> int:
+        return self.position
+
 
 def entries(layer: ImageLayer) -> Iterator[tuple[tarfile.TarInfo, tarfile.TarFile]]:
     """The entries of a layer in their order, each with the archive that has its content."""
-    tar = _tar(layer.stream)
-    return ((entry, tar) for entry in tar)
+    tar = _tar(_decompressed(layer.stream))
+    return ((entry, tar) for entry in _read_headers(tar))
+
+
+def _read_headers(tar: tarfile.TarFile, *, keeps_links: bool = False) -> Iterator[tarfile.TarInfo]:
+    """Yield the headers of an archive. tarfile would keep them all in memory, but needs that only to follow links."""
+    while (entry := tar.next()) is not None:
+        if len(tar.pax_headers) > GLOBAL_HEADERS_MAX:
+            raise ValueError("it has too many global headers")
+        if not keeps_links:
+            vars(tar)["members"].clear()
+        yield entry
 
 
 def require_unpacked_bytes(size: int) -> None:
@@ -195,8 +233,11 @@ def _require_platform(config: _ImageConfig) -> None:
 class _ArchiveFiles(NamedTuple):
     tar: tarfile.TarFile
     members: dict[str, tarfile.TarInfo]
+    small_files: dict[str, bytes]
 
     def stream(self, path: str) -> IO[bytes]:
+        if path in self.small_files:
+            return io.BytesIO(self.small_files[path])
         found = self.tar.extractfile(self.members[path]) if path in self.members else None
         if found is None:
             raise InvalidField(
@@ -219,6 +260,24 @@ class _ArchiveFiles(NamedTuple):
             listed = {one.path for one in found.manifests if one.platform != _Platform("unknown")}
             path = _only(listed & self.members.keys())
         raise ValueError("its index leads to no image")
+
+
+def _list_files(archive: IO[bytes]) -> _ArchiveFiles:
+    """List the outer archive. Its documents are read on the way, because a compressed one has no random access."""
+    files = _ArchiveFiles(_tar(_decompressed(archive)), {}, {})
+    header_bytes = 0
+    kept_bytes = 0
+    for member in _read_headers(files.tar, keeps_links=True):
+        header_bytes += member.offset_data - member.offset
+        if header_bytes > LISTING_BYTES_MAX or member.size < 0:
+            raise ValueError("its headers are too large")
+        path = member.name.removeprefix("./")
+        files.members[path] = member
+        files.small_files.pop(path, None)
+        if member.isreg() and member.size <= min(PIECE_BYTES, LISTING_BYTES_MAX - kept_bytes):
+            files.small_files[path] = files.stream(path).read(PIECE_BYTES)
+            kept_bytes += member.size
+    return files
 
 
 def _only(images: set[Document]) -> Document:
@@ -255,7 +314,7 @@ class _BoundedStream(NamedTuple):
 
 
 def _tar(stream: IO[bytes]) -> tarfile.TarFile:
-    return tarfile.TarFile(fileobj=cast(IO[bytes], _BoundedStream(_decompressed(stream))), encoding="utf-8")
+    return tarfile.TarFile(fileobj=cast(IO[bytes], _BoundedStream(stream)), encoding="utf-8")
 
 
 def _decompressed(stream: IO[bytes]) -> IO[bytes]:

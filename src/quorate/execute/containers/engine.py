@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
 from quorate.crypto.digests import blob_digest, digest
-from quorate.errors import QuorateError
+from quorate.errors import DiskFull, InvalidField, QuorateError, QuotaReached
 from quorate.execute.containers.archive import FIELD, PROCESSORS
-from quorate.execute.containers.layers import WORK
+from quorate.execute.containers.layers import PRELOAD, WORK
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.rootfs_cache import ImageRoots
-from quorate.execute.containers.task import IN_WORKDIR, PINNED_PROCESSOR, ContainerTask, container_entry
+from quorate.execute.containers.task import IN_WORKDIR, PINNED_PROCESSOR, START_VARIABLE, ContainerTask, container_entry
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
@@ -23,8 +26,10 @@ from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
 from quorate.execute.sandbox.host_requirements import diagnose_jail_support
+from quorate.execute.sandbox.messages import ImageUnpacked
 from quorate.execute.sandbox.selftest import SHELL, probe_walls
 from quorate.execute.worker_jail import machine_name
+from quorate.files.shared_folders import is_shared
 from quorate.files.user_cache import cache_folder, forbids_execution
 from quorate.model.program import CONTAINER, PINNED_CONTAINER
 from quorate.model.trap import RunStatus
@@ -34,10 +39,13 @@ from quorate.model.workspace import NO_WORKSPACE
 NEEDS_LINUX = "containers need Linux on x86-64 or aarch64"
 STARTED_S = 1_700_000_000
 IN_IMAGE_FOLDER = f"[ -x sh ] && : > written && [ -e /{WORK}/written ]"
+IS_REVISED = f"{IN_IMAGE_FOLDER} && : > /var/tmp/written"
 IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/personality && [ $flags = 00040000 ]"
 
 
 class Containers(SandboxEngine):
+    """Runs the containers of others. Their roots last as long as the process."""
+
     field = FIELD
 
     def __init__(self, folder: Path, slots: int, cpu_per_mille: int = WHOLE_CORE) -> None:
@@ -50,7 +58,7 @@ class Containers(SandboxEngine):
         return isinstance(task, ContainerTask)
 
     async def start(self) -> None:
-        await self._roots.clear()
+        await self._clear_roots()
         try:
             await self._self_test()
         except (QuorateError, OSError) as fault:
@@ -59,6 +67,9 @@ class Containers(SandboxEngine):
 
     async def close(self) -> None:
         await super().close()
+        await self._clear_roots()
+
+    async def _clear_roots(self) -> None:
         await self._roots.clear()
 
     async def _self_test(self) -> None:
@@ -68,7 +79,8 @@ class Containers(SandboxEngine):
             return
         find_backend(None)  # raises before the image is built, if the system has none that fits
         image = await asyncio.to_thread(probe_image)
-        async with self._roots.root_of(blob_digest(image), image) as (root, _):
+        probe = ContainerTask(id=b"probe", module=image, digest=blob_digest(image))
+        async with self._roots.root_of(probe) as (root, _):
             self.lack = await probe_walls(self.supervisors, root, is_image=True)
         if self.lack:
             return
@@ -82,11 +94,35 @@ class Containers(SandboxEngine):
 
     async def _run(self, task: Task) -> Execution:
         assert isinstance(task, ContainerTask)
-        async with (
-            self._slots,
-            self._roots.root_of(task.digest, task.module, is_pinned=task.is_pinned) as (root, folder),
-        ):
-            return await self._run_command(task, root, container_command(task, folder))
+        try:
+            async with contextlib.AsyncExitStack() as held:
+                if task.workspace.data:  # a large image takes minutes, in which other jobs may use the slot
+                    await held.enter_async_context(self._roots.root_of(task))
+                async with self._slots, self._roots.root_of(task) as (root, image):
+                    return await self._run_command(task, root, container_command(task, image))
+        except DiskFull as fault:
+            if not self.logs_failures:
+                raise
+            # As a refusal, the reason reaches the requester, whose node then asks another provider.
+            raise QuotaReached(f"disk full: {fault.message}") from None
+
+
+class OwnContainers(Containers):
+    """Runs the user's own containers. Their roots stay for the next command."""
+
+    logs_failures = False
+
+    def __init__(self, slots: int, stack: contextlib.AsyncExitStack, note: Callable[[str], None]) -> None:
+        folder = cache_folder() / "containers"
+        with contextlib.suppress(OSError):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if not os.access(folder, os.W_OK) or forbids_execution(folder) or is_shared(folder):
+            folder = Path(stack.enter_context(temporary_place())) / "containers"
+        super().__init__(folder, slots)
+        self._roots.note = note
+
+    async def _clear_roots(self) -> None:
+        """Keep the roots, which other commands may be using."""
 
 
 def temporary_place() -> tempfile.TemporaryDirectory[str]:
@@ -107,8 +143,9 @@ async def lack_of_containers() -> str:
         return containers.lack
 
 
-def container_command(task: ContainerTask, working_folder: str) -> JailCommand:
+def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
     """Turns the task of a container into the command of its jail."""
+    is_named = task.is_revised and f"{START_VARIABLE}={image.working_folder}" in task.workspace.environment
     command = JailCommand(
         argv=(task.workspace.name, *task.args),
         limits=task.limits,
@@ -118,10 +155,15 @@ def container_command(task: ContainerTask, working_folder: str) -> JailCommand:
         folder=f"/{WORK}",
         started_ms=task.started_ms,
         image=".",
-        image_folder=working_folder if IN_WORKDIR in task.entry.split() else "",
+        image_folder=image.working_folder if is_named or IN_WORKDIR in task.entry.split() else "",
+        scratch_folder=image.scratch_folder,
+        advises_on_writes=task.is_revised,
     )
     if not task.is_pinned:
         return command
+    if not image.takes_preload:
+        said = f"the image has its own /{PRELOAD}, which Quorate needs to make the run repeatable"
+        raise InvalidField(said, field=FIELD, fix="build the image without it")
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
     return pinned(command, digest("container random", task.digest, given))
 
@@ -140,19 +182,20 @@ def probe_image() -> bytes:
 
 def trials(image: bytes, processor: str) -> list[ContainerTrial]:
     """For what a machine may lack although its walls stand: overlays, and fixed addresses."""
-    cases = [(IN_IMAGE_FOLDER, True, b"")]
+    cases = [(IN_IMAGE_FOLDER, True, b""), (IS_REVISED, False, b"")]
     if processor == PINNED_PROCESSOR:
         cases += [(IS_PINNED, False, pins_digest()), (f"{IS_PINNED} && {IN_IMAGE_FOLDER}", True, pins_digest())]
+        cases += [(f"{IS_PINNED} && {IS_REVISED}", False, pins_digest())]
     found = []
     for script, in_workdir, pins in cases:
         task = ContainerTask(
             id=b"self-test container",
             module=image,
             digest=blob_digest(image),
-            entry=container_entry(processor, in_workdir=in_workdir, pins=pins),
+            entry=container_entry(processor, in_workdir=in_workdir, is_revised=IS_REVISED in script, pins=pins),
             args=("-c", script),
             limits=Limits(fuel=10**11, memory_bytes=64 * MIB),
-            workspace=msgspec.structs.replace(NO_WORKSPACE, name=SHELL),
+            workspace=msgspec.structs.replace(NO_WORKSPACE, name=SHELL, environment=(f"{START_VARIABLE}=/bin",)),
             started_ms=1000 * STARTED_S,
             is_pinned=bool(pins),
         )

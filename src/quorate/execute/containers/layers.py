@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import tarfile
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from quorate.errors import InvalidField
 from quorate.execute.containers import archive
@@ -39,16 +39,25 @@ ImageEntry: TypeAlias = "ImageFolder | LayerFile | str"
 """A text is the target of a symbolic link."""
 
 
+class _HardLink(NamedTuple):
+    target: str
+
+
+_Change: TypeAlias = "tuple[str, ImageEntry | _HardLink | None]"
+"""A path of a layer, with what is put there. None stands for a whiteout."""
+
+
 class RootTree:
     """The root file system of an image. Raises a UserError that names the first entry that is refused."""
 
     def __init__(self, image: SavedImage) -> None:
         self._root: ImageFolder = {}
-        self._count = 0
+        self.entry_count = 0
+        self.layer_bytes = 0
         with archive.damage_named():
-            archive.require_sound_layers(image)
-            for number, layer in enumerate(image.layers):
-                self._lay(number, layer)
+            changes = {number: self._read_layer(number, layer) for number, layer in image.order_layers()}
+        for number in sorted(changes):
+            self._lay(changes.pop(number))
         work = self._root.get(WORK) or {}
         self._root.update({name: {} for name in MOUNTED})
         _require_short(image.working_dir.split("/"))
@@ -60,7 +69,19 @@ class RootTree:
         is_own = work or (start and start[0] not in MOUNTED and isinstance(self._at(start), dict))
         self.folder = "/" + "/".join(start) if is_own and "".join(start).isprintable() else ""
         """The image's WorkingDir without links. Empty if that is the root, or no folder that the image keeps."""
-        archive.require_unpacked_bytes(self.disk_bytes())
+        found = [entry for _, entry in self.walk()]
+        files = {entry for entry in found if isinstance(entry, LayerFile)}
+        self.disk_bytes = BLOCK_BYTES * len(found) + sum(file.size for file in files)
+        archive.require_unpacked_bytes(self.disk_bytes)
+
+    @classmethod
+    def restore(cls, attributes: dict[str, Any]) -> RootTree:
+        """Rebuild a tree from its `vars`, after JSON has turned each of its files into a list."""
+        tree = cls.__new__(cls)
+        vars(tree).update(attributes)
+        for folder in (tree._root, *(entry for _, entry in tree.walk() if isinstance(entry, dict))):
+            folder.update({name: LayerFile(*entry) for name, entry in folder.items() if isinstance(entry, list)})
+        return tree
 
     def walk(self) -> Iterator[tuple[str, ImageEntry]]:
         """Every entry with its relative path. A folder comes before what it holds."""
@@ -71,11 +92,6 @@ class RootTree:
                 yield prefix + name, entry
                 if isinstance(entry, dict):
                     waiting.append((f"{prefix}{name}/", entry))
-
-    def disk_bytes(self) -> int:
-        found = [entry for _, entry in self.walk()]
-        files = {entry for entry in found if isinstance(entry, LayerFile)}
-        return BLOCK_BYTES * len(found) + sum(file.size for file in files)
 
     def has(self, path: str) -> bool:
         return self._at(self._resolved(path.split("/"))) is not None
@@ -92,26 +108,49 @@ class RootTree:
         """Whether the file that loads the pins can be added, without following a link."""
         return isinstance(self._root.get("etc", {}), dict) and self._at(PRELOAD.split("/")) is None
 
-    def _lay(self, number: int, layer: archive.ImageLayer) -> None:
-        """A whiteout hides only what lower layers have, so all whiteouts come first."""
-        added = []
-        for place, (entry, _) in enumerate(archive.entries(layer)):
+    def make_folder(self, path: str) -> str:
+        """Make a folder if it is missing, and return its path without links. That is empty if a file is in the way, or
+        if each run gets the place anew."""
+        try:
+            names = self._resolved(path.split("/"))
+            if not names or names[0] in MOUNTED:
+                return ""
+            self._made(names)
+        except InvalidField:
+            return ""
+        return "/".join(names)
+
+    def _read_layer(self, number: int, layer: archive.ImageLayer) -> list[_Change]:
+        changes: list[_Change] = []
+        check = archive.LayerCheck(layer, self.layer_bytes)
+        for place, entry in enumerate(check.list_entries(number + 1)):
             self._count_one()
             names = _names(entry.name)
             if names and names[-1].startswith(WHITEOUT):
-                self._hide(names)
+                changes.append(("/".join(names), None))
             elif names and names[0] != "dev":
-                added.append((names, entry, LayerFile(number, place, entry.size, entry.mode)))
-        for names, entry, file in added:
+                changes.append(("/".join(names), _parse_entry(entry, LayerFile(number, place, entry.size, entry.mode))))
+        self.layer_bytes = check.position
+        return changes
+
+    def _lay(self, changes: list[_Change]) -> None:
+        """A whiteout hides only what lower layers have, so all whiteouts come first."""
+        for path, entry in sorted(changes, key=lambda change: change[1] is not None):
+            names = path.split("/")
+            if entry is None:
+                self._hide(names)
+                continue
             above = self._resolved(names[:-1])
             _require_short([*above, names[-1]])
             folder = self._made(above)
-            if not (entry.isdir() and isinstance(folder.get(names[-1]), dict)):
-                folder[names[-1]] = self._entry(entry, file)
+            if isinstance(entry, _HardLink):
+                folder[names[-1]] = self._find_target(path, entry)
+            elif not (isinstance(entry, dict) and isinstance(folder.get(names[-1]), dict)):
+                folder[names[-1]] = entry
 
     def _count_one(self) -> None:
-        self._count += 1
-        archive.require_entries(self._count)
+        self.entry_count += 1
+        archive.require_entries(self.entry_count)
 
     def _hide(self, names: list[str]) -> None:
         # No link is followed: the layer may be about to replace it with a folder.
@@ -121,21 +160,12 @@ class RootTree:
         elif isinstance(folder, dict):
             folder.pop(names[-1].removeprefix(WHITEOUT), None)
 
-    def _entry(self, entry: tarfile.TarInfo, file: LayerFile) -> ImageEntry:
-        if entry.isdir():
-            return {}
-        if entry.issym():
-            _require_short(entry.linkname.split("/"))
-            return entry.linkname
-        if entry.islnk():
-            names = _names(entry.linkname)
-            target = self._at([*self._resolved(names[:-1]), *names[-1:]])
-            if target is None or isinstance(target, dict):
-                raise _refused(entry.name, "is a hard link to a file that is not in the image")
-            return target
-        if not entry.isreg() or entry.issparse() or entry.size < 0:
-            raise _refused(entry.name, "is a device, a pipe or a sparse file")
-        return file
+    def _find_target(self, path: str, link: _HardLink) -> ImageEntry:
+        names = _names(link.target)
+        target = self._at([*self._resolved(names[:-1]), *names[-1:]])
+        if target is None or isinstance(target, dict):
+            raise _refused(path, "is a hard link to a file that is not in the image")
+        return target
 
     def _at(self, names: Sequence[str]) -> ImageEntry | None:
         found: ImageEntry | None = self._root
@@ -173,6 +203,19 @@ class RootTree:
             if links > LINKS_MAX:
                 raise _refused("/".join(names), "leads through a loop of links")
         return done
+
+
+def _parse_entry(entry: tarfile.TarInfo, file: LayerFile) -> ImageEntry | _HardLink:
+    if entry.isdir():
+        return {}
+    if entry.issym():
+        _require_short(entry.linkname.split("/"))
+        return entry.linkname
+    if entry.islnk():
+        return _HardLink("/".join(_names(entry.linkname)))
+    if not entry.isreg() or entry.issparse() or entry.size < 0:
+        raise _refused(entry.name, "is a device, a pipe or a sparse file")
+    return file
 
 
 def _names(path: str) -> list[str]:

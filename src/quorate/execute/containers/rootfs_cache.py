@@ -1,7 +1,4 @@
-"""The unpacked images of a provider. Each lies in a folder named by the digest of its archive.
-
-They last as long as the process: after a crash or a power cut, nobody could tell whether a folder is whole.
-"""
+"""Unpacks each image once, and keeps its root until other images need the room."""
 
 from __future__ import annotations
 
@@ -9,76 +6,109 @@ import asyncio
 import contextlib
 import os
 import shutil
-from collections import Counter, OrderedDict
-from collections.abc import AsyncIterator
+import tempfile
+from collections.abc import AsyncIterator, Callable
+from functools import partial
 from pathlib import Path
+from typing import IO
 
-from quorate.execute.containers.archive import UNPACKED_BYTES_MAX
+import msgspec
+
+from quorate.crypto.digests import digest, stream_digest
+from quorate.errors import DiskFull, InvalidField
+from quorate.execute.containers.archive import FIELD, damage_named, require_unpacked_bytes
+from quorate.execute.containers.task import INLINE_UNPACKED_BYTES_MAX, UNPACKED_BYTES_PER_MS, ContainerTask, LargeImage
+from quorate.execute.packages.cache import LIMIT_VARIABLE, SPARE_BYTES, CacheRecord, in_thread
+from quorate.execute.packages.tree_cache import TreeCache
+from quorate.execute.sandbox.command import JailHandles
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import NOBODY
-from quorate.model.units import MIB, Digest
+from quorate.files.file_formatting import file_size
+from quorate.files.user_notes import ProgressNote
+from quorate.model.dataset import block_count
 
-KEPT_BYTES_MAX = 4 * UNPACKED_BYTES_MAX
-SPARE_BYTES = 128 * MIB
-"""This much of the disk stays free for the rest of the node."""
-UNPACKING_S_MAX = 120
+ROOT, FACTS = "root", "image.json"
+UNPACKING_S = 120
+"""What any image gets. A large one gets more time for its size."""
 
 
 class ImageRoots:
-    def __init__(self, folder: Path, supervisors: JailSupervisors, bytes_max: int = KEPT_BYTES_MAX) -> None:
+    """The unpacked images below `folder`, which several processes may share. `note` is told of slow unpacking."""
+
+    def __init__(self, folder: Path, supervisors: JailSupervisors) -> None:
+        self.note: Callable[[str], None] = lambda line: None
         self._folder = folder
+        self._cache = TreeCache(folder / "roots")
         self._supervisors = supervisors
-        self._bytes_max = bytes_max
-        self._images: OrderedDict[Path, ImageUnpacked] = OrderedDict()
-        self._users: Counter[Path] = Counter()
-        self._unpacking = asyncio.Lock()
+        self._unpacking_large = asyncio.Lock()
 
     async def clear(self) -> None:
-        self._images.clear()
-        await _remove(self._folder)
+        await asyncio.to_thread(shutil.rmtree, self._folder, ignore_errors=True)
 
     @contextlib.asynccontextmanager
-    async def root_of(
-        self, digest: Digest, archive: bytes, *, is_pinned: bool = False
-    ) -> AsyncIterator[tuple[Path, str]]:
-        """The folder of an image, and the working folder in it. It is not removed while the block lasts."""
-        root = self._folder / (digest.hex() + ("-pinned" if is_pinned else ""))
-        if root not in self._images:
-            async with self._unpacking:
-                self._images[root] = self._images.get(root) or await self._unpack(root, archive, is_pinned=is_pinned)
-        self._images.move_to_end(root)
-        self._users[root] += 1
-        try:
-            yield root, self._images[root].working_folder
-        finally:
-            self._users -= Counter([root])
+    async def root_of(self, task: ContainerTask) -> AsyncIterator[tuple[Path, ImageUnpacked]]:
+        """Yield the root of the task's image, which stays while the block lasts. Raises a UserError or a WorldError."""
+        name = _name_entry(task)
+        with contextlib.ExitStack() as held:
+            if not await in_thread(partial(self._cache.hold, name, held)):
+                async with self._unpacking_large if task.workspace.data else contextlib.nullcontext():
+                    await self._make(name, held, task)
+            entry = self._cache.folder / name
+            with self._cache.guard(name):
+                yield entry / ROOT, msgspec.json.decode((entry / FACTS).read_bytes(), type=ImageUnpacked)
 
-    async def _unpack(self, root: Path, archive: bytes, *, is_pinned: bool) -> ImageUnpacked:
-        self._folder.mkdir(mode=0o700, exist_ok=True)
-        await self._make_room()
-        try:
-            root.mkdir()
+    async def _make(self, name: str, held: contextlib.ExitStack, task: ContainerTask) -> None:
+        async def fill(draft: Path) -> CacheRecord:
+            (draft / ROOT).mkdir()
             if os.geteuid() == 0:
-                os.chown(root, NOBODY, NOBODY)
-            async with asyncio.timeout(UNPACKING_S_MAX):
-                order = UnpackImage(archive, self._room_bytes(), is_pinned)
-                return await self._supervisors.ask(root, order, ImageUnpacked)
-        except BaseException:
-            await _remove(root)
-            raise
+                os.chown(draft / ROOT, NOBODY, NOBODY)
+            unpacked = await (self._unpack_large if task.workspace.data else self._unpack_inline)(draft, task)
+            (draft / FACTS).write_bytes(msgspec.json.encode(unpacked))
+            return CacheRecord(unpacked.disk_bytes)
 
-    async def _make_room(self) -> None:
-        """Removes the images that were unused for longest, until the largest possible one would fit."""
-        for root in tuple(self._images):
-            if root not in self._users and self._room_bytes() < UNPACKED_BYTES_MAX:
-                del self._images[root]
-                await _remove(root)
+        try:
+            await self._cache.make(name, held, fill)
+        except DiskFull:
+            fix = f"free some disk space in {self._folder}, or increase {LIMIT_VARIABLE}"
+            raise DiskFull("there is no room to unpack the image", field=FIELD, fix=fix) from None
 
-    def _room_bytes(self) -> int:
-        free_bytes = shutil.disk_usage(self._folder).free - SPARE_BYTES
-        return max(0, min(free_bytes, self._bytes_max - sum(image.disk_bytes for image in self._images.values())))
+    async def _unpack_inline(self, draft: Path, task: ContainerTask) -> ImageUnpacked:
+        with contextlib.suppress(DiskFull):  # its size is not known yet, and it may fit all the same
+            await self._cache.reserve(draft, CacheRecord(INLINE_UNPACKED_BYTES_MAX), "the image")
+        room_bytes = min(INLINE_UNPACKED_BYTES_MAX, max(0, shutil.disk_usage(draft).free - SPARE_BYTES))
+        order = UnpackImage(task.module, room_bytes, task.is_pinned, task.is_revised)
+        async with asyncio.timeout(UNPACKING_S):
+            return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
+
+    async def _unpack_large(self, draft: Path, task: ContainerTask) -> ImageUnpacked:
+        with damage_named():
+            image = msgspec.json.decode(task.module, type=LargeImage)
+        size_bytes = task.workspace.data[0].size_bytes
+        require_unpacked_bytes(max(size_bytes, image.disk_bytes))
+        self.note(ProgressNote(f"unpacking the image ({file_size(image.disk_bytes)}), once"))
+        await self._cache.reserve(draft, CacheRecord(max(size_bytes, image.disk_bytes)), "the image")
+        with tempfile.TemporaryFile(dir=draft) as archive:
+            await _copy_data_set(task, archive)
+            if await in_thread(partial(stream_digest, archive)) != image.digest:
+                said = "the image is not the one that the job names, so it has changed since it was checked"
+                raise InvalidField(said, field=FIELD, fix="wait until nothing writes to it, then try again")
+            await self._cache.reserve(draft, CacheRecord(image.disk_bytes), "the image")  # beside the archive
+            order = UnpackImage(b"", image.disk_bytes, is_revised=True, handles=JailHandles(inputs=archive.fileno()))
+            async with asyncio.timeout(UNPACKING_S + (size_bytes + image.disk_bytes) / UNPACKED_BYTES_PER_MS / 1000):
+                return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
 
-async def _remove(folder: Path) -> None:
-    await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+def _name_entry(task: ContainerTask) -> str:
+    """Name the root of a task. Anybody can copy the program of another's large image, so the name also depends on the
+    key and the chunks of its data set, which the provider has fetched and checked for this job."""
+    sets = msgspec.msgpack.encode([(data.key, data.chunks) for data in task.workspace.data])
+    form = "revised" if task.is_revised else "pinned" if task.is_pinned else "plain"
+    return f"{form}-{digest('image root', task.digest, sets).hex()}"
+
+
+async def _copy_data_set(task: ContainerTask, target: IO[bytes]) -> None:
+    assert task.blocks is not None
+    while target.tell() < task.workspace.data[0].size_bytes:
+        blocks = await task.blocks(0, block_count(target.tell()))
+        await in_thread(partial(target.write, blocks))

@@ -3,22 +3,32 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import tarfile
 from pathlib import Path
 
-from quorate.errors import DiskFull, InvalidField
+from quorate.errors import DiskFull
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, damage_named, entries
 from quorate.execute.containers.layers import PRELOAD, LayerFile, RootTree
+from quorate.execute.sandbox.command import GUEST_ID
 from quorate.execute.sandbox.messages import ImageUnpacked
 
 DATE_S_MAX = 2**32
+ACCOUNTS = {"passwd": f"quorate:x:{GUEST_ID}:{GUEST_ID}::/tmp:/bin/sh\n", "group": f"quorate:x:{GUEST_ID}:\n"}
+_HAS_ACCOUNT = re.compile(rb"(?m)^[^:#\n]+:[^:\n]*:%d:" % GUEST_ID)
 
 
-def unpack(image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool = False) -> ImageUnpacked:
-    """Writes nothing if the image is refused or needs more than `room_bytes`."""
+def unpack(
+    image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool = False, is_revised: bool = False
+) -> ImageUnpacked:
+    """Write the root of an image, or nothing if it is refused or needs more than `room_bytes`.
+
+    A revised root also gets a user name and a place for /var/tmp, and serves runs with and without pins.
+    """
     tree = RootTree(image)
-    size = tree.disk_bytes()
+    size = tree.disk_bytes
+    takes_preload = tree.takes_preload()
     if size > room_bytes:
         raise DiskFull(
             f"the container image needs {size:,} bytes when unpacked, which is more than the provider's image cache "
@@ -26,12 +36,8 @@ def unpack(image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool 
             field=FIELD,
             limit=f"{room_bytes:,} bytes are left",
         )
-    if is_pinned and not tree.takes_preload():
-        raise InvalidField(
-            f"the image has its own /{PRELOAD}, which Quorate needs to make the run repeatable",
-            field=FIELD,
-            fix="build the image without it",
-        )
+    scratch = tree.make_folder("var/tmp") if is_revised else ""
+    settings = tree.make_folder("etc") if is_revised else ""
     files: dict[tuple[int, int], list[Path]] = {}
     for path, entry in tree.walk():
         if isinstance(entry, LayerFile):
@@ -40,14 +46,30 @@ def unpack(image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool 
             os.symlink(entry, folder / path)
         else:
             (folder / path).mkdir()
-    for number, layer in enumerate(image.layers):
+    for number, layer in image.order_layers():
         for place, (header, tar) in enumerate(entries(layer)):
             if (number, place) in files:
                 _write(header, tar, *files[number, place])
-    if is_pinned:  # a mount in a read-only root needs a file to cover
+    if scratch and (any((folder / scratch).iterdir()) or not scratch.isprintable()):
+        scratch = ""  # a scratch folder would hide what the image keeps there
+    for name, line in ACCOUNTS.items() if settings else ():
+        _add_account(folder / settings / name, line)
+    if takes_preload and (is_pinned or is_revised):  # a mount in a read-only root needs a file to cover
         (folder / PRELOAD).parent.mkdir(exist_ok=True)
         (folder / PRELOAD).touch()
-    return ImageUnpacked(size, tree.folder)
+        os.utime(folder / PRELOAD, (0, 0))
+    return ImageUnpacked(size, tree.folder, scratch and f"/{scratch}", takes_preload)
+
+
+def _add_account(path: Path, line: str) -> None:
+    """Add the guest to a list of users or groups that lacks its id. A link is left alone, and never followed."""
+    if path.is_symlink() or path.is_dir() or (path.exists() and path.stat().st_size > PIECE_BYTES):
+        return
+    known = path.read_bytes() if path.exists() else b""
+    if not _HAS_ACCOUNT.search(known):
+        path.unlink(missing_ok=True)  # it may be a hard link
+        path.write_bytes((known.rstrip(b"\n") + b"\n" + line.encode()).lstrip(b"\n"))
+        os.utime(path, (0, 0))
 
 
 @damage_named()

@@ -7,7 +7,7 @@ from collections.abc import Collection
 import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.containers.task import ContainerTask
+from quorate.execute.containers.task import UNPACKED_BYTES_PER_MS, ContainerTask, LargeImage, is_revised
 from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
@@ -32,6 +32,7 @@ class ContainerKind(ProgramKind):
     suffix = ".tar"
     profiles: tuple[str, ...] = (COMMAND, REPEATABLE)
     any_engine = True
+    copies_data = True
     runs_in_client = False
     other_engines = "Members may have run different kernels."
     caveats = (KERNEL, TIME)
@@ -51,6 +52,7 @@ class ContainerKind(ProgramKind):
         walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
         for field, asked, why, fix in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}", "omit this option"),
+            ("data", core.data[is_revised(core.program) :], "cannot read data sets", "use --file or --dir"),
             ("array", core.is_array, "runs once in a job", "submit one job for each input"),
             ("dependencies", core.program.dependencies, "cannot link dependencies", "omit the dependencies"),
             ("tier", core.program.wasm_tier != "none", "has no WebAssembly tier", "omit this option"),
@@ -64,6 +66,17 @@ class ContainerKind(ProgramKind):
             if asked:
                 raise ContradictoryOptions(f"a container {why}", field=field, fix=fix)
 
+    def require_data_use(self, program: Program, *, private: bool) -> None:
+        """Allow the data set of a large image. An image is no secret, so a public job may publish its key."""
+        if not is_revised(program):
+            super().require_data_use(program, private=private)
+
+    def estimate_unpacking_ms(self, module: bytes) -> int:
+        try:
+            return msgspec.json.decode(module, type=LargeImage).disk_bytes // UNPACKED_BYTES_PER_MS
+        except (msgspec.MsgspecError, UnicodeDecodeError):  # the module is the image itself
+            return 0
+
     def is_repeatable(self, program: Program) -> bool:
         return program.profile == REPEATABLE
 
@@ -74,6 +87,9 @@ class ContainerKind(ProgramKind):
             fix = "restart the providers with quorate node start --containers or quorate localnet up --containers"
             return f"no provider runs containers; fix: {fix}"
         processor = program.entry.partition(" ")[0]
+        if processor in others and is_revised(program):
+            fix = "upgrade the providers to release 0.6.0, run it with --here, or use a smaller image"
+            return f"too few providers take an image above 128 MiB, or above 1 GiB unpacked; fix: {fix}"
         if processor in others:
             fix = "upgrade the providers, or pass the command after -- with absolute paths"
             return f"no provider can start an image in its WORKDIR; fix: {fix}"

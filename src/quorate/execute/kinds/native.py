@@ -27,6 +27,7 @@ class NativeKind(ProgramKind):
     suffix = ".py"
     profiles = (COMMAND,)
     reads_data = True
+    copies_data = True
     runs_in_client = False
     has_wheels = True
     other_engines = "Members may have run different kernels."

@@ -80,6 +80,8 @@ def _list_options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple
     if command.image:
         yield "--ro-bind", scratch.BASE / command.image, "/"
         yield "--bind", scratch.place("/tmp"), "/tmp"
+        if command.scratch_folder:
+            yield "--bind", scratch.place(scratch.IMAGE_SCRATCH), command.scratch_folder
         for folder in filter(None, (command.folder, command.image_folder)):
             yield "--bind", scratch.MERGED if command.image_folder else scratch.place(folder), folder
     else:

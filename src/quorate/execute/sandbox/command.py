@@ -63,6 +63,10 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """The source of a read-only root. Without it, the root is an empty folder in memory."""
     image_folder: str = ""
     """A folder of the image, by a path without links. The working directory is overlaid on it."""
+    scratch_folder: str = ""
+    """An empty folder of the image, by a path without links, that is writable like /tmp."""
+    advises_on_writes: bool = False
+    """Whether the log of a run that fails after a write to the image says where it can write."""
     mounts: tuple[JailMount, ...] = ()
     links: dict[str, str] = {}
     """Symbolic links in writable folders, with their targets."""

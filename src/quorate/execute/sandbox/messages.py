@@ -11,11 +11,14 @@ from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 
 
 class UnpackImage(Frame, frozen=True):
-    """The request to unpack a container image into at most `room_bytes` of disk."""
+    """The request to unpack a container image into at most `room_bytes` of disk. A large `archive` is empty,
+    and comes as the descriptor `inputs` of `handles`."""
 
     archive: bytes
     room_bytes: int
     is_pinned: bool = False
+    is_revised: bool = False
+    handles: JailHandles = NO_HANDLES
 
 
 class RunCommand(Frame, frozen=True):
@@ -36,6 +39,8 @@ class ImageUnpacked(Frame, frozen=True):
 
     disk_bytes: int
     working_folder: str
+    scratch_folder: str
+    takes_preload: bool
 
 
 class JailNews(Frame, frozen=True):

@@ -52,6 +52,10 @@ UNCHANGEABLE_INPUT = (
     b"quorate: a large input cannot be changed in place by a static program, or if it exceeds the output limit or a "
     b"quarter of the memory; raise those limits, open the file for reading only, or write a new file\n"
 )
+UNCHANGEABLE_IMAGE = (
+    b"quorate: the program failed after it tried to write to a read-only path; fix: write results to "
+    b"/work or by a relative path, and temporary files to /tmp\n"
+)
 DEFIANCE_MS = 1_000
 """A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
 HELD_ONE_IN = 10
@@ -291,6 +295,8 @@ class _Jail:
             return Execution(status=RunStatus.OUTPUT_LIMIT)
         if code and self._has_large_inputs() and READ_ONLY.search(self._log.kept):
             self._log.add(UNCHANGEABLE_INPUT)
+        if code and self._command.advises_on_writes and READ_ONLY.search(self._log.kept):
+            self._log.add((b"" if self._log.kept.endswith(b"\n") else b"\n") + UNCHANGEABLE_IMAGE)
         if left.left_out:
             self._log.add(LEFT_OUT % left.left_out)
         return Execution(

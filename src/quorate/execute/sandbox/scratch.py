@@ -19,6 +19,8 @@ RESULTS = SPARE
 """Where the folder for large results is mounted if the tree is stored in it. Only an image needs SPARE."""
 PROGRESS = TOP / "progress"
 OBSERVATIONS = TOP / "observations"
+IMAGE_SCRATCH = "/scratch"
+"""The `place` of `JailCommand.scratch_folder`."""
 ENTRIES_MAX = 4 * FILES_MAX
 ENTRY_BYTES = KIB
 """About what the kernel needs for an empty file."""
@@ -73,6 +75,8 @@ def fill(
 def _write_files(command: JailCommand) -> None:
     for folder in (place("/tmp"), place(command.folder)):
         folder.mkdir()
+    if command.scratch_folder:
+        place(IMAGE_SCRATCH).mkdir()
     os.mkfifo(PROGRESS)
     for file in command.files:
         path = place(command.folder) / file.path

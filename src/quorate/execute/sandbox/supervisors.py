@@ -192,8 +192,7 @@ class JailSupervisors:
 
 def _send_handles(line: socket.socket, order: messages.ToSupervisor) -> None:
     """Send any file descriptors of the request `order` over the socket `line` to a sandbox's supervisor."""
-    handles = order.handles if isinstance(order, messages.RunCommand) else ()
-    if descriptors := [handle for handle in handles if handle is not None]:
+    if descriptors := [handle for handle in order.handles if handle is not None]:
         with contextlib.suppress(ConnectionError):  # the answer of a supervisor that has ended says why
             socket.send_fds(line, [b"h"], descriptors)
 

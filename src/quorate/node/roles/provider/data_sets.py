@@ -100,8 +100,8 @@ class MemberData:
             await self._store.put(wanted.use.digest, number, await self._intact_chunk(wanted, number))
 
     def source_for(self, sets: tuple[WantedSet, ...], program: Program) -> BlockSource:
-        """A native script gets all of its data before it starts, so whole chunks save changes of thread."""
-        return partial(self.block, sets, count=CHUNK_BLOCKS if kind_of(program).has_wheels else 1)
+        """Whole chunks save changes of thread for an engine that reads all of its data before the run."""
+        return partial(self.block, sets, count=CHUNK_BLOCKS if kind_of(program).copies_data else 1)
 
     async def block(self, sets: tuple[WantedSet, ...], place: int, block: int, count: int = 1) -> bytes:
         """The plaintext of `count` blocks of the set at `place`, or of fewer where their chunk ends. Fetches the chunk
