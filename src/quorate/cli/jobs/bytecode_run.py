@@ -16,7 +16,7 @@ from quorate.verify.methods import method_named
 
 UNUSED = (
     *("file", "dir", "data", "env", "runtime", "without", "input", "array", "array_seconds", "input_type"),
-    *("output_type", "repeatable", "dependency", "entry", "profile", "tier", "resume"),
+    *("output_type", "repeatable", "use_entrypoint", "dependency", "entry", "profile", "tier", "resume"),
 )
 """A function has its arguments and nothing else."""
 

@@ -234,6 +234,8 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         cores=None if options.cores is None else _amount("cores", options.cores),
         same_processor=options.same_processor,
         container=bool(options.container),
+        use_entrypoint=options.use_entrypoint,
+        entrypoint_files=() if options.file else _named_by_command(options, ["", *arguments[:1]]),
         repeatable=options.repeatable,
         one_in=options.one_in,
         public=options.public,

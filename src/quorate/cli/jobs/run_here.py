@@ -41,6 +41,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.errors import ContradictoryOptions, DiskFull, InvalidField, JobFailed, UnsentFiles, UserError, WorldError
+from quorate.execute.containers.task import is_revised
 from quorate.execute.engine import Glimpse
 from quorate.execute.kinds import kind_of
 from quorate.model.contract_call import CALL_OUTCOME
@@ -114,7 +115,8 @@ def run_shown(draft: Draft, passing: PassingOn, destination: Path | None, output
     """Announce the packages of the draft, run it, and pass its output on while it runs."""
     announce(draft, output)
     work = partial(arun_here, draft, None, kept=kept, destination=destination)
-    if kind_of(draft.program).is_module and not output.json:
+    may_prepare_long = kind_of(draft.program).is_module or is_revised(draft.variants[0].program)
+    if may_prepare_long and not output.json:
         work = partial(work, note=partial(render.note_field, "note"))
     return follow_shown(work, passing, output)
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cli.terminal import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
+from quorate.execute.containers.task import is_revised
 from quorate.execute.kinds import kind_of
 from quorate.files.user_notes import DateNote, ImportantNote, ProgressNote
 from quorate.market.amount_formatting import in_credits
@@ -212,7 +213,8 @@ def _data_sets(draft: Draft) -> str:
     if not draft.local_files:
         return named
     size = render.file_size(sum(file.size_bytes for file in draft.local_files))
-    return f"{named}, with {_some([file.path for file in draft.local_files])} ({size}, sent once as a data set)"
+    names = "the image" if is_revised(draft.program) else _some([file.path for file in draft.local_files])
+    return f"{named}, with {names} ({size}, sent once as a data set)"
 
 
 def _input_and_result(size: int) -> str:

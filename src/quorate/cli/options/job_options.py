@@ -166,9 +166,11 @@ class JobOptions(TableOptions):
     octave: Annotated[bool, Parameter(group=WHAT)] = False
     """Run .m files with Octave, because a job cannot have MATLAB. Results may differ."""
     container: Annotated[str, Parameter(group=WHAT)] = ""
-    """Run in this saved image (from docker save, or an OCI archive). PROGRAM is then a command in it (default: the
-    image's own). Without --file and --dir, the files in the current directory that the command names are encrypted and
-    sent."""
+    """Run in this saved image (from docker save, or an OCI archive). PROGRAM is then a command in it, or the first
+    argument of its entry point (default: the image's own command). Without --file and --dir, the files in the current
+    directory that the command names are encrypted and sent."""
+    use_entrypoint: Annotated[bool, Parameter(group=WHAT)] = False
+    """Give the arguments to the image's entry point even if they begin with a program, as Docker does."""
     without: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """Deny the program access to clock, environment, files or random. Repeatable."""
     send_needed: Annotated[bool, Parameter(group=WHAT)] = False
