@@ -13,6 +13,7 @@ import pytest
 from tests.support.images import require_containers
 
 from quorate.client.drafting.containers import container_start
+from quorate.client.drafting.request_to_job import RunRequest
 from quorate.execute.containers.engine import Containers
 from quorate.execute.containers.packing import layer_of_programs
 from quorate.execute.containers.task import ContainerTask
@@ -52,7 +53,10 @@ class Built(NamedTuple):
 
     def run(self, *command: str, form: str = "oci", repeatable: bool = False) -> tuple[Execution, list[str]]:
         notes: list[str] = []
-        start = container_start(self.folder / f"{form}.tar", command, {}, repeatable=repeatable, note=notes.append)
+        saved = self.folder / f"{form}.tar"
+        start = container_start(RunRequest(program=saved, arguments=command, repeatable=repeatable, note=notes.append))
+        name, *arguments = start.request.arguments
+        variables = tuple(f"{variable}={value}" for variable, value in start.request.environment.items())
         program, image = start.choices[0]
         assert program.capabilities[0] in self.containers.capabilities
         task = ContainerTask(
@@ -60,9 +64,9 @@ class Built(NamedTuple):
             module=image,
             digest=program.digest,
             entry=program.entry,
-            args=tuple(start.command[1:]),
+            args=tuple(arguments),
             limits=Limits(fuel=10**12),
-            workspace=Workspace(name=start.command[0], environment=(), files=(RunFile("sent", b"job"),), data=()),
+            workspace=Workspace(name=name, environment=variables, files=(RunFile("sent", b"job"),), data=()),
             started_ms=1_600_000_000_000,
             is_pinned=program.kind == PINNED_CONTAINER,
         )

@@ -19,17 +19,20 @@ from tests.support.images import busybox_image, entry, layer, processes_with, re
 from tests.support.repository import ROOT
 
 from quorate.crypto.digests import blob_digest
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, QuotaReached, TooLarge
 from quorate.execute import landlock
+from quorate.execute.containers import rootfs_cache
 from quorate.execute.containers.engine import Containers, lack_of_containers
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.rootfs_cache import ImageRoots
-from quorate.execute.containers.task import ContainerTask
+from quorate.execute.containers.task import ContainerTask, LargeImage, container_entry
 from quorate.execute.engine import Execution, Limits
+from quorate.execute.packages.cache import LIMIT_VARIABLE
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.selftest import probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import machine_name
+from quorate.model.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
 from quorate.model.units import MIB
 from quorate.model.workspace import NO_WORKSPACE, RunFile
 
@@ -160,18 +163,72 @@ def test_the_provider_checks_an_image_itself(machine: Machine) -> None:
         machine._replace(image=oci_archive([layer(entry("../x"))], {})).run("")
 
 
-def test_unused_images_make_room_and_used_ones_stay(machine: Machine, tmp_path: Path) -> None:
-    roots = ImageRoots(tmp_path / "roots", machine.containers.supervisors, MIB)
-    first, second, third = (oci_archive([layer(entry(name))], {}) for name in "abc")
+def test_unused_images_make_room_and_used_ones_stay(
+    machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(LIMIT_VARIABLE, "3")
+    monkeypatch.setattr(rootfs_cache, "INLINE_UNPACKED_BYTES_MAX", MIB)
+    roots = ImageRoots(tmp_path, machine.containers.supervisors)
+    images = (oci_archive([layer(entry(name, bytes(900_000)))], {}) for name in "abcd")
+    first, *others = (machine._replace(image=image).task("") for image in images)
 
     async def story() -> None:
-        async with roots.root_of(blob_digest(first), first):
-            for image in (second, third):
-                async with roots.root_of(blob_digest(image), image):
+        async with roots.root_of(first):
+            for task in others:
+                async with roots.root_of(task):
                     pass
 
     machine.runner.run(story())
-    assert set(os.listdir(tmp_path / "roots")) == {blob_digest(first).hex(), blob_digest(third).hex()}
+    assert {path.name for path in tmp_path.glob("roots/*/root/?")} == {"a", "c", "d"}
+
+
+def revised(task: ContainerTask) -> ContainerTask:
+    return msgspec.structs.replace(task, entry=container_entry("amd64", is_revised=True))
+
+
+def test_only_a_revised_run_has_a_name_a_scratch_folder_and_advice(machine: Machine) -> None:
+    task = machine.task("busybox whoami; echo kept > /var/tmp/a; cat /var/tmp/a; echo > /outputs")
+    done = machine.runner.run(machine.containers.run(revised(task)))
+    assert (done.output, done.files) == (b"quorate\nkept\n", ())
+    assert b"write results to /work" in done.log.splitlines()[-1]
+    assert machine.runner.run(machine.containers.run(revised(machine.task("ls /var/tmp")))).output == b""
+    released = machine.runner.run(machine.containers.run(task))  # it may vote beside a provider of release 0.5.0
+    assert released.output == b""
+    assert b"/work" not in released.log
+
+
+def large_task(machine: Machine, sent: bytes, key: bytes, disk_bytes: int = 16 * MIB) -> ContainerTask:
+    """Return a task that names the machine's image, and has `sent` as its data set."""
+
+    async def read_block(place: int, number: int) -> bytes:
+        return sent[number * BLOCK_BYTES : (number + 1) * BLOCK_BYTES]
+
+    task = revised(machine.task("echo ran"))
+    module = msgspec.json.encode(LargeImage(blob_digest(machine.image), disk_bytes))
+    data = DataSet(key * 32, (DataFile("image", len(sent)),), (bytes(32),) * chunk_count(len(sent)))
+    workspace = msgspec.structs.replace(task.workspace, data=(data,))
+    return msgspec.structs.replace(
+        task, module=module, digest=blob_digest(module), workspace=workspace, blocks=read_block
+    )
+
+
+def test_naming_a_large_image_does_not_give_the_root_of_another_job(machine: Machine) -> None:
+    assert machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"a"))).output == b"ran\n"
+    with pytest.raises(InvalidField, match="not the one that the job names"):
+        machine.runner.run(machine.containers.run(large_task(machine, busybox_image(), b"b")))
+
+
+def test_a_large_image_gets_no_more_room_than_it_states(machine: Machine) -> None:
+    done = machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"c", disk_bytes=1000)))
+    assert "bytes when unpacked" in done.failure
+    with pytest.raises(TooLarge):
+        machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"c", disk_bytes=1 << 35)))
+
+
+def test_a_provider_without_room_refuses_a_large_image(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(LIMIT_VARIABLE, "1")
+    with pytest.raises(QuotaReached, match="disk full"):
+        machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"d")))
 
 
 def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

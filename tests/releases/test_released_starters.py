@@ -37,9 +37,9 @@ def test_the_names_that_the_client_takes_from_the_live_starter_hold_in_each_rele
 
 def test_an_offer_has_room_for_all_editions():
     """Released nodes refuse an offer with more than 32 capabilities beside its functions. Profiles, tiers and products
-    take up to 13. Each native edition takes two, because one names the processor's vendor."""
+    take up to 13, and containers six. Each native edition takes two, because one names the processor's vendor."""
     runtimes = {variant.capability for runtime in published() for variant in runtime.variants}
-    assert 13 + len(runtimes) + 2 * len(EDITIONS) <= 32
+    assert 13 + 6 + len(runtimes) + 2 * len(EDITIONS) <= 32
 
 
 def test_the_newest_edition_runs_the_live_starter():

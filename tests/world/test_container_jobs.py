@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -13,9 +14,12 @@ from quorate.cli.jobs.explain_output import refusal
 from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
+from quorate.client.drafting import checked_images
 from quorate.client.drafting.containers import container_start
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
+from quorate.execute.containers.task import is_revised
 from quorate.execute.determinism.pinning import GLIBC_MIN
 from quorate.model.codec import decode
 from quorate.model.workspace import RunInput
@@ -26,6 +30,7 @@ START = {"Entrypoint": ["tool"], "Cmd": ["-v"], "Env": ["PATH=/opt", "A=image", 
 @pytest.fixture(autouse=True)
 def image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / ".cache"))
     Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"))], {"config": START}))
     Path("su.tar").write_bytes(oci_archive([layer(entry("../su"))], {}))
     Path("lines").write_text("1\n2\n")
@@ -36,6 +41,7 @@ def drafted(*words: str, **options: Any) -> Draft:
 
 
 def test_the_image_gives_what_the_user_leaves_out() -> None:
+    Path("run.sh").touch()
     own, named = (decode(draft.input, RunInput) for draft in (drafted(env=("A=mine",)), drafted("./run.sh", "x")))
     assert (own.workspace.name, own.arguments) == ("tool", ("-v",))
     assert own.workspace.environment == ("A=mine", "B=image", "HOME=/tmp", "PATH=/opt")
@@ -65,6 +71,8 @@ def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
         ({"container": "missing.tar"}, UnreadableFile, "missing.tar"),
         ({"container": "su.tar"}, InvalidField, "outside the image"),
         ({"env": ("PATH=/bin",)}, InvalidField, "no program 'tool'"),
+        ({"data": ("lines",)}, ContradictoryOptions, "cannot read data sets"),
+        ({"container": "", "use_entrypoint": True}, InvalidField, "^use-entrypoint"),
         ({"profile": "pure"}, ContradictoryOptions, "^profile"),
         ({"runtime": "python"}, InvalidField, "^runtime"),
         ({"container": "", "repeatable": True}, InvalidField, "^repeatable"),
@@ -96,9 +104,80 @@ def test_what_the_pins_miss_is_named(library: str, version: str, words: str, kin
     )
     Path("tool.tar").write_bytes(oci_archive([files], {"config": START, "architecture": "amd64"}))
     notes: list[str] = []
-    start = container_start("tool.tar", (), {}, repeatable=True, note=notes.append)
-    assert [program.kind for program, _ in start.choices] == kinds
+    start = container_start(RunRequest(program="tool.tar", repeatable=True, note=notes.append))
+    assert [program.kind for program, _ in start.choices if is_revised(program)] == kinds
     assert words in notes[0]
+
+
+@pytest.mark.parametrize(
+    ("words", "forced", "command", "sent", "is_noted"),
+    [
+        ("-r lines", False, "tool -q -r lines", ["lines"], False),
+        ("lines", False, "tool -q lines", ["lines"], False),
+        ("serve", False, "tool -q serve", [], False),
+        ("--to=a/b", False, "tool -q --to=a/b", [], False),
+        ("./in.csv", False, "tool -q ./in.csv", ["in.csv"], False),
+        ("/opt", False, "tool -q /opt", [], False),
+        ("./run.sh", False, "./run.sh", ["run.sh"], True),
+        ("./run.py", False, "./run.py", ["run.py"], True),
+        ("sh -c :", False, "sh -c :", [], True),
+        ("sh -c :", True, "tool -q sh -c :", [], False),
+        ("tool a", False, "tool a", [], True),
+        ("/opt/tool -q a", False, "/opt/tool -q a", [], False),
+    ],
+)
+def test_arguments_that_name_no_program_go_to_the_entry_point(
+    words: str, forced: bool, command: str, sent: list[str], is_noted: bool, capfd: pytest.CaptureFixture[str]
+) -> None:
+    start = START | {"Entrypoint": ["tool", "-q"]}
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"), entry("opt/sh"))], {"config": start}))
+    for name, text in {"in.csv": "1,2", "run.sh": "echo", "run.py": "#!/bin/python"}.items():
+        Path(name).write_text(text)
+    given = decode(drafted(*words.split(), use_entrypoint=forced).input, RunInput)
+    assert " ".join((given.workspace.name, *given.arguments)) == command
+    assert [file.path for file in given.workspace.files] == sent
+    assert ("is skipped: tool -q; pass --use-entrypoint" in capfd.readouterr().err) == is_noted
+
+
+@pytest.mark.parametrize("entrypoint", [None, [""]])
+def test_without_an_entry_point_the_arguments_must_name_a_program(entrypoint: list[str] | None) -> None:
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"))], {"config": {"Entrypoint": entrypoint}}))
+    with pytest.raises(InvalidField, match="no program '-r'"):
+        drafted("-r")
+    with pytest.raises(InvalidField, match="has no entry point"):
+        drafted("/opt/tool", use_entrypoint=True)
+
+
+def test_an_entry_point_starts_in_the_working_folder() -> None:
+    start = {"Entrypoint": ["./tool"], "WorkingDir": "/opt"}
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"), entry("bin/sh"))], {"config": start}))
+    assert "PWD=/opt" in decode(drafted("-r").input, RunInput).workspace.environment
+    assert "PWD=/opt" not in decode(drafted("sh", env=("PWD=/opt",)).input, RunInput).workspace.environment
+
+
+def test_an_image_is_checked_again_only_if_it_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    checks: list[object] = []
+    check = checked_images._check
+    monkeypatch.setattr(checked_images, "_check", lambda stream: checks.append(stream) or check(stream))
+    first = drafted("tool")
+    checked_images._load_image.cache_clear()  # as in a new process
+    assert drafted("tool").program == first.program
+    assert len(checks) == 1
+    before = os.stat("tool.tar")
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/else"))], {"config": START}))
+    os.utime("tool.tar", ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert os.path.getsize("tool.tar") == before.st_size
+    with pytest.raises(InvalidField, match="no program 'tool'"):
+        drafted()
+
+
+@pytest.mark.parametrize("limit", ["INLINE_BYTES_MAX", "INLINE_UNPACKED_BYTES_MAX", "INLINE_ENTRIES_MAX"])
+def test_an_image_that_older_providers_refuse_stays_on_the_disk(limit: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(checked_images, limit, 0)
+    draft = builder_of(RunRequest(program="tool.tar", container=True, public=True)).build()
+    assert [file.source for file in draft.local_files] == [os.path.abspath("tool.tar")]
+    assert [is_revised(variant.program) for variant in draft.variants] == [True]
+    assert len(draft.module) < 200
 
 
 def test_a_job_that_asks_for_a_gpu_is_refused() -> None:

@@ -6,6 +6,7 @@ from __future__ import annotations
 import contextlib
 import gzip
 import hashlib
+import io
 import json
 import os
 import random
@@ -13,7 +14,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from tests.support.images import entry, layer, link
+from tests.support.images import Entry, entry, layer, link
 from tests.support.long_mode import sample
 
 from quorate.errors import DiskFull, TooLarge, UserError
@@ -102,8 +103,68 @@ def test_the_working_folder_is_a_folder_of_the_image(named: str, file: str, fold
 
 @pytest.mark.parametrize("name", ["etc", "etc/ld.so.preload"])
 def test_the_pins_are_not_written_through_a_link(name: str, tmp_path: Path) -> None:
-    with pytest.raises(UserError, match="has its own /etc/ld"):
-        unpack(read_image(oci(layer(link(name, str(tmp_path))))), tmp_path, 1 << 30, is_pinned=True)
+    image = read_image(oci(layer(link(name, str(tmp_path / "victim")))))
+    (tmp_path / "root").mkdir()
+    assert not unpack(image, tmp_path / "root", 1 << 30, is_pinned=True, is_revised=True).takes_preload
+    assert os.listdir(tmp_path) == ["root"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (b"root:x:0:1000::/:", b"root:x:0:1000::/:\nquorate:x:1000:1000::/tmp:/bin/sh\n"),
+        (b"app:x:1000:5::/:\n", b"app:x:1000:5::/:\n"),
+    ],
+)
+def test_the_guest_gets_a_name_unless_the_image_has_one(before: bytes, after: bytes, tmp_path: Path) -> None:
+    files = layer(entry("etc/passwd", before), entry("copy", type=tarfile.LNKTYPE, linkname="etc/passwd"))
+    unpack(read_image(oci(files)), tmp_path, 1 << 30, is_revised=True)
+    assert (tmp_path / "etc/passwd").read_bytes() == after
+    assert (tmp_path / "copy").read_bytes() == before
+
+
+@pytest.mark.parametrize(
+    ("given", "scratch"),
+    [
+        (entry("a"), "/var/tmp"),
+        (link("var", "/data"), "/data/tmp"),
+        (link("var/tmp", "../tmp"), ""),
+        (entry("var/tmp/kept"), ""),
+        (entry("var"), ""),
+    ],
+)
+def test_the_scratch_folder_hides_nothing_of_the_image(given: Entry, scratch: str, tmp_path: Path) -> None:
+    assert unpack(read_image(oci(layer(given))), tmp_path, 1 << 30, is_revised=True).scratch_folder == scratch
+
+
+def test_a_tree_survives_json() -> None:
+    tree = RootTree(read_image(oci(TOOL, layer(entry("a/\udcff"), link("b", "bin")))))
+    restored = RootTree.restore(json.loads(json.dumps(vars(tree))))
+    assert dict(restored.walk()) == dict(tree.walk())
+    assert restored.can_execute("/b/tool")
+
+
+def test_a_size_beyond_the_limit_is_refused_from_its_header() -> None:
+    header = entry("a", size=archive.UNPACKED_BYTES_MAX + 1)[0]
+    with pytest.raises(TooLarge, match="unpacks to"):
+        RootTree(read_image(oci(header.tobuf())))
+
+
+@pytest.mark.slow
+def test_a_compressed_archive_is_not_read_again_for_each_layer(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Counted(io.BytesIO):
+        count = 0
+
+        def read(self, size: int | None = -1) -> bytes:
+            piece = super().read(size)
+            self.count += len(piece)
+            return piece
+
+    monkeypatch.setattr(archive, "PIECE_BYTES", 200_000)
+    layers = [layer(entry(f"{number}", random.Random(number).randbytes(300_000))) for number in range(8)]
+    stream = Counted(gzip.compress(oci(*layers), 1))
+    assert RootTree(read_image(stream)).has("7")
+    assert stream.count < 2.5 * len(stream.getvalue())
 
 
 REFUSED = {

@@ -14,6 +14,7 @@ import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
+from quorate.execute.containers.task import NEEDS_NEWER_PROVIDERS, is_revised
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.program import lock_of
@@ -151,6 +152,10 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
     """The draft for these offers. One small provider lowers nothing: the job then runs without it. Raises
     CohortTooLarge if the proof was left open and there are too few for a quorum. `removed` is from the quote."""
     needed = SMALL_QUORUM.replicas if draft.seeks_quorum else method_of(draft.proof).places
+    is_large_image = bool(draft.local_files) and is_revised(draft.program)
+    if is_large_image and _operators(offers) < needed and any(line.startswith("rule capability ") for line in removed):
+        said = f"only {_operators(offers)} of the {needed} operators that the job needs can take its image"
+        raise CohortTooLarge(said, field="container", fix=NEEDS_NEWER_PROVIDERS)
     if offers:
         offers = _fairly_priced(draft, _covering(least_demanding(draft), offers) or offers)
         draft = _sized(draft, offers, _enough(needed, offers))

@@ -95,11 +95,11 @@ class Containers(SandboxEngine):
     async def _run(self, task: Task) -> Execution:
         assert isinstance(task, ContainerTask)
         try:
-            async with contextlib.AsyncExitStack() as held:
-                if task.workspace.data:  # a large image takes minutes, in which other jobs may use the slot
-                    await held.enter_async_context(self._roots.root_of(task))
-                async with self._slots, self._roots.root_of(task) as (root, image):
-                    return await self._run_command(task, root, container_command(task, image))
+            if task.workspace.data:  # a large image takes minutes to unpack, in which other jobs may use the slot
+                async with self._roots.root_of(task):
+                    pass
+            async with self._slots, self._roots.root_of(task) as (root, image):
+                return await self._run_command(task, root, container_command(task, image))
         except DiskFull as fault:
             if not self.logs_failures:
                 raise

@@ -7,7 +7,13 @@ from collections.abc import Collection
 import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.execute.containers.task import UNPACKED_BYTES_PER_MS, ContainerTask, LargeImage, is_revised
+from quorate.execute.containers.task import (
+    NEEDS_NEWER_PROVIDERS,
+    UNPACKED_BYTES_PER_MS,
+    ContainerTask,
+    LargeImage,
+    is_revised,
+)
 from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
@@ -88,8 +94,7 @@ class ContainerKind(ProgramKind):
             return f"no provider runs containers; fix: {fix}"
         processor = program.entry.partition(" ")[0]
         if processor in others and is_revised(program):
-            fix = "upgrade the providers to release 0.6.0, run it with --here, or use a smaller image"
-            return f"too few providers take an image above 128 MiB, or above 1 GiB unpacked; fix: {fix}"
+            return f"no provider can take the image; fix: {NEEDS_NEWER_PROVIDERS}"
         if processor in others:
             fix = "upgrade the providers, or pass the command after -- with absolute paths"
             return f"no provider can start an image in its WORKDIR; fix: {fix}"
