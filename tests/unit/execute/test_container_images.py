@@ -161,6 +161,7 @@ def test_a_compressed_archive_is_not_read_again_for_each_layer(monkeypatch: pyte
             return piece
 
     monkeypatch.setattr(archive, "PIECE_BYTES", 200_000)
+    monkeypatch.setattr(archive, "SKIMMED_BYTES_MAX", 0)
     layers = [layer(entry(f"{number}", random.Random(number).randbytes(300_000))) for number in range(8)]
     stream = Counted(gzip.compress(oci(*layers), 1))
     assert RootTree(read_image(stream)).has("7")
@@ -199,7 +200,9 @@ def test_a_bad_image_is_refused_before_anything_is_written(words: str, tmp_path:
 
 
 @pytest.mark.slow
-def test_a_bomb_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("skimmed_bytes", [0, archive.SKIMMED_BYTES_MAX])
+def test_a_bomb_is_refused(skimmed_bytes: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(archive, "SKIMMED_BYTES_MAX", skimmed_bytes)
     monkeypatch.setattr(archive, "UNPACKED_BYTES_MAX", 1 << 20)
     monkeypatch.setattr(archive, "ENTRIES_MAX", 50)
     zeros, deep = layer(entry("a", bytes(600_000))), layer(entry("a/" * 60 + "x"))

@@ -98,8 +98,17 @@ def _list_choices(
         if not image.is_large:
             entries.append(container_entry(image.settings.processor, in_workdir=in_workdir, pins=pins))
         for entry in entries:
-            profile = REPEATABLE if repeatable else "command"
-            choices.append((Program(kind, digest, len(module), profile, entry, "none", (), GIVEN), module))
+            program = Program(
+                kind=kind,
+                digest=digest,
+                size_bytes=len(module),
+                profile=REPEATABLE if repeatable else "command",
+                entry=entry,
+                wasm_tier="none",
+                dependencies=(),
+                given=GIVEN,
+            )
+            choices.append((program, module))
     return tuple(choices)
 
 

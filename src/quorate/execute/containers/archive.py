@@ -13,6 +13,7 @@ import sys
 import tarfile
 import zlib
 from collections.abc import Iterator
+from itertools import accumulate
 from typing import IO, NamedTuple, TypeVar, cast
 
 import msgspec
@@ -34,6 +35,8 @@ PIECE_BYTES = MIB
 LISTING_BYTES_MAX = 32 * MIB
 """The limit for the headers of the outer archive together, and again for its small files that are kept in memory."""
 GLOBAL_HEADERS_MAX = 64
+SKIMMED_BYTES_MAX = 32 * MIB
+"""Twice what gzip needs for UNPACKED_BYTES_MAX zeros."""
 INDEX_DEPTH_MAX = 3
 PROCESSORS = {"x86_64": "amd64", "aarch64": "arm64"}
 """What the jail calls a processor, and what an image calls it."""
@@ -88,11 +91,11 @@ class _ImageConfig(msgspec.Struct):
 
 
 class ImageLayer(NamedTuple):
-    """The file of a layer, the digest that it must have once it is decompressed, and its place in the archive."""
+    """The file of a layer, the digest that it must have once it is decompressed, and its header in the archive."""
 
     stream: IO[bytes]
     digest: str
-    offset: int
+    header: tarfile.TarInfo
 
 
 class SavedImage(NamedTuple):
@@ -106,7 +109,7 @@ class SavedImage(NamedTuple):
 
     def order_layers(self) -> list[tuple[int, ImageLayer]]:
         """Return the numbered layers in the order of the archive. A step back would decompress all of it again."""
-        return sorted(enumerate(self.layers), key=lambda numbered: numbered[1].offset)
+        return sorted(enumerate(self.layers), key=lambda numbered: numbered[1].header.offset)
 
 
 def read_image(archive: bytes | IO[bytes]) -> SavedImage:
@@ -124,11 +127,21 @@ def read_image(archive: bytes | IO[bytes]) -> SavedImage:
                 fix="merge some of the layers",
             )
         named = zip(paths.layers, config.rootfs.diff_ids, strict=True)
-        layers = tuple(ImageLayer(files.stream(path), digest, files.members[path].offset) for path, digest in named)
+        layers = tuple(ImageLayer(files.stream(path), digest, files.members[path]) for path, digest in named)
     start = config.config or _StartSettings()
     entrypoint = start.entrypoint if start.entrypoint and start.entrypoint != ("",) else ()  # [""] resets it
     command = (*entrypoint, *(start.cmd or ()))
     return SavedImage(config.architecture, start.env or (), command, layers, start.working_dir or "/", entrypoint)
+
+
+def refuse_bomb(image: SavedImage) -> None:
+    """Raise TooLarge if small layers unpack beyond the limit. Hashing so many bytes would take ten times as long."""
+    if sum(layer.header.size for layer in image.layers) > SKIMMED_BYTES_MAX:
+        return
+    sizes = (entry.size for _, layer in image.order_layers() for entry, _ in entries(layer))
+    for count, size in enumerate(accumulate(sizes)):
+        require_entries(count)
+        require_unpacked_bytes(size)
 
 
 class LayerCheck:
@@ -160,9 +173,7 @@ class LayerCheck:
         return piece
 
     def seek(self, position: int) -> int:
-        if position < self.position:
-            raise ValueError("a header has a negative size")
-        while self.read(min(PIECE_BYTES, position - self.position)):
+        while position > self.position and self.read(min(PIECE_BYTES, position - self.position)):
             pass
         return self.position
 
@@ -181,6 +192,8 @@ def _read_headers(tar: tarfile.TarFile, *, keeps_links: bool = False) -> Iterato
     while (entry := tar.next()) is not None:
         if len(tar.pax_headers) > GLOBAL_HEADERS_MAX:
             raise ValueError("it has too many global headers")
+        if entry.size < 0:  # it would lead back to an earlier header, without end
+            raise ValueError("a header has a negative size")
         if not keeps_links:
             vars(tar)["members"].clear()
         yield entry
@@ -269,7 +282,7 @@ def _list_files(archive: IO[bytes]) -> _ArchiveFiles:
     kept_bytes = 0
     for member in _read_headers(files.tar, keeps_links=True):
         header_bytes += member.offset_data - member.offset
-        if header_bytes > LISTING_BYTES_MAX or member.size < 0:
+        if header_bytes > LISTING_BYTES_MAX:
             raise ValueError("its headers are too large")
         path = member.name.removeprefix("./")
         files.members[path] = member

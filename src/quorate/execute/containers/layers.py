@@ -55,6 +55,7 @@ class RootTree:
         self.entry_count = 0
         self.layer_bytes = 0
         with archive.damage_named():
+            archive.refuse_bomb(image)
             changes = {number: self._read_layer(number, layer) for number, layer in image.order_layers()}
         for number in sorted(changes):
             self._lay(changes.pop(number))
@@ -213,7 +214,7 @@ def _parse_entry(entry: tarfile.TarInfo, file: LayerFile) -> ImageEntry | _HardL
         return entry.linkname
     if entry.islnk():
         return _HardLink("/".join(_names(entry.linkname)))
-    if not entry.isreg() or entry.issparse() or entry.size < 0:
+    if not entry.isreg() or entry.issparse():
         raise _refused(entry.name, "is a device, a pipe or a sparse file")
     return file
 

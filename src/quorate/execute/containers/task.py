@@ -24,7 +24,7 @@ NEEDS_NEWER_PROVIDERS = (
     "an image above 128 MiB, or above 1 GiB unpacked, needs providers of release 0.6.0 that run containers for its "
     "processor; upgrade them, pass --here, or use a smaller image"
 )
-UNPACKED_BYTES_PER_MS = 4_000
+UNPACKED_BYTES_PER_MS = 1_000
 """The slowest unpacking that the timeouts allow for."""
 
 

@@ -1,0 +1,87 @@
+"""A second job with a 1 GB image on four providers, beside one with a tiny image. `--megabytes N` changes the size."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import random
+import sys
+import tarfile
+from functools import partial
+from pathlib import Path
+
+from _measure import QUORATE, Figure, alternating, report, require_equal, run, sized, workplace
+from _network import network
+from large_files import read_peak_mib
+
+from quorate.execute.containers.archive import PROCESSORS
+from quorate.execute.containers.packing import layer_of_programs
+from quorate.execute.worker_jail import machine_name
+from quorate.node.deployment.configs import Switches
+
+MEGABYTES = int(sys.argv[sys.argv.index("--megabytes") + 1]) if "--megabytes" in sys.argv else sized(1000, 140)
+PROVIDERS = sized(4, 3)
+FILE_BYTES, FILES_IN_FOLDER = 40_000, 10
+DELAY_GOAL_S, GROWTH_GOAL_MB = 2, 200
+METHOD = (
+    "`quorate run --container IMAGE --repeatable -- echo ran` on a new local network. The large image has files of "
+    "40 kB, ten in each directory, about as in a Linux distribution. Times are medians of the whole command, after a "
+    "first job with each image. Growth is that of the peak resident size of a node, over all jobs with the large image."
+)
+
+
+def write_image(path: Path, megabytes: int) -> None:
+    """Write an archive like that of `docker save`, with one layer for `echo` and one with so many megabytes."""
+    layers = [Path("programs.tar"), Path("files.tar")]
+    layers[0].write_bytes(layer_of_programs("echo"))
+    content = random.Random(0).randbytes(FILE_BYTES)
+    with tarfile.open(layers[1], "w") as tar:
+        for number in range(megabytes * 10**6 // FILE_BYTES):
+            header = tarfile.TarInfo(f"opt/{number // FILES_IN_FOLDER}/{number}")
+            header.size = FILE_BYTES
+            tar.addfile(header, io.BytesIO(content))
+    rootfs = {"diff_ids": [hash_layer(layer) for layer in layers]}
+    config = {"architecture": PROCESSORS[machine_name()], "os": "linux", "rootfs": rootfs}
+    manifest = [{"Config": "config.json", "Layers": [layer.name for layer in layers]}]
+    Path("config.json").write_text(json.dumps(config))
+    Path("manifest.json").write_text(json.dumps(manifest))
+    with tarfile.open(path, "w") as tar:
+        for part in (*layers, Path("config.json"), Path("manifest.json")):
+            tar.add(part)
+            part.unlink()
+
+
+def hash_layer(path: Path) -> str:
+    with path.open("rb") as file:
+        return "sha256:" + hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def time_job(image: Path, home: Path) -> float:
+    words = ("run", "--container", image, "--repeatable", "--", "echo", "ran")
+    output, seconds = run(QUORATE, *words, QUORATE_HOME=str(home), QUORATE_WARM_SECONDS="0")
+    require_equal(output, b"ran\n")
+    return seconds
+
+
+def main() -> None:
+    with workplace() as folder, network(PROVIDERS, Switches(containers=True)) as net:
+        tiny, large = folder / "tiny.tar", folder / "large.tar"
+        write_image(tiny, 0)
+        write_image(large, MEGABYTES)
+        time_job(tiny, net.home)
+        before_mib = {pid: read_peak_mib(pid) for pid in net.pids.values()}
+        print(f"the first job with the large image: {time_job(large, net.home):.1f} s", file=sys.stderr)
+        jobs = (partial(time_job, image, net.home) for image in (large, tiny))
+        large_s, tiny_s = alternating(sized(5), *jobs, warm_ups=0)
+        growth_mb = max(read_peak_mib(pid) - mib for pid, mib in before_mib.items()) * 2**20 / 10**6
+    name, peer = f"A second job with a {MEGABYTES:,} MB image", f"a tiny image, plus {DELAY_GOAL_S} s"
+    figures = [
+        Figure(name, "s", large_s, peer, tiny_s + DELAY_GOAL_S, at_most=1),
+        Figure("The largest growth of a node", "MB", growth_mb, "the goal", GROWTH_GOAL_MB, at_most=1),
+    ]
+    report(METHOD, figures)
+
+
+if __name__ == "__main__":
+    main()
