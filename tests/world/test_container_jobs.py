@@ -19,8 +19,8 @@ from quorate.client.drafting.containers import container_start
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
-from quorate.execute.containers.task import is_revised
 from quorate.execute.determinism.pinning import GLIBC_MIN
+from quorate.execute.kinds.container import is_revised
 from quorate.model.codec import decode
 from quorate.model.workspace import RunInput
 

@@ -42,6 +42,7 @@ from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.sealing import sealed_bytes
 from quorate.errors import (
     CohortTooLarge,
+    ContradictoryOptions,
     IdempotencyConflict,
     InvalidField,
     OtherVersion,
@@ -51,7 +52,7 @@ from quorate.errors import (
     UserError,
     WorldError,
 )
-from quorate.execute.containers.task import is_revised
+from quorate.execute.kinds.container import is_revised
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
 from quorate.model.minimum_protocol import protocol_of
@@ -425,6 +426,8 @@ class Submitter:
             accepted = await self._api.ask(endpoints.submit, submission, wait_ms)
         except QuorateError as fault:
             self._clean_up(sealed, key, fault)
+            if isinstance(fault, ContradictoryOptions) and fault.field == "data" and is_revised(drafts[0].program):
+                fault.fix = "restart your node with release 0.6.0, because a large image travels as a data set"
             raise
         if accepted.jobs != tuple(job.job_id for job in sealed):
             raise QuorateError(

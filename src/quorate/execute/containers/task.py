@@ -10,7 +10,6 @@ import msgspec
 
 from quorate.execute.engine import Task
 from quorate.model.dataset import DataBytes
-from quorate.model.program import CONTAINER, PINNED_CONTAINER, Program
 from quorate.model.units import MIB, Hash
 
 IN_WORKDIR = "workdir"
@@ -51,8 +50,3 @@ def container_entry(processor: str, *, in_workdir: bool = False, is_revised: boo
     their digest."""
     words = (processor, IN_WORKDIR if in_workdir else "", REVISED if is_revised else "", pins.hex()[:16])
     return " ".join(filter(None, words))
-
-
-def is_revised(program: Program) -> bool:
-    """Return whether the program is a container with a revised entry."""
-    return program.kind in (CONTAINER, PINNED_CONTAINER) and REVISED in program.entry.split()

@@ -9,10 +9,10 @@ import msgspec
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import (
     NEEDS_NEWER_PROVIDERS,
+    REVISED,
     UNPACKED_BYTES_PER_MS,
     ContainerTask,
     LargeImage,
-    is_revised,
 )
 from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, ProgramKind
@@ -31,6 +31,11 @@ PINS = (
     "the input. It sees the real processor."
 )
 TIME = "A container is billed by the processor time that its providers report: the middle report of those that agree."
+
+
+def is_revised(program: Program) -> bool:
+    """Return whether the program is a container with a revised entry (`execute/containers/task.py`)."""
+    return program.kind in (CONTAINER, PINNED_CONTAINER) and REVISED in program.entry.split()
 
 
 class ContainerKind(ProgramKind):
