@@ -428,7 +428,7 @@ def _build_pool(task: Task, slots: int, stack: AsyncExitStack, note: Callable[[s
         return WithWarmWorkers(pool, settings, ModelWorker, FunctionWorker)
     if not isinstance(task, ContainerTask):
         return pool
-    return WithSandbox(pool, OwnContainers(slots, stack, note))
+    return WithSandbox(pool, OwnContainers(task, slots, stack, note))
 
 
 def describe_execution(

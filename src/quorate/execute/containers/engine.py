@@ -18,7 +18,14 @@ from quorate.execute.containers.archive import FIELD, PROCESSORS
 from quorate.execute.containers.layers import PRELOAD, WORK
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.rootfs_cache import ImageRoots
-from quorate.execute.containers.task import IN_WORKDIR, PINNED_PROCESSOR, START_VARIABLE, ContainerTask, container_entry
+from quorate.execute.containers.task import (
+    IN_WORKDIR,
+    INLINE_UNPACKED_BYTES_MAX,
+    PINNED_PROCESSOR,
+    START_VARIABLE,
+    ContainerTask,
+    container_entry,
+)
 from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
@@ -29,6 +36,7 @@ from quorate.execute.sandbox.host_requirements import diagnose_jail_support
 from quorate.execute.sandbox.messages import ImageUnpacked
 from quorate.execute.sandbox.selftest import SHELL, probe_walls
 from quorate.execute.worker_jail import machine_name
+from quorate.files.free_space import measure_free_bytes
 from quorate.files.shared_folders import is_shared
 from quorate.files.user_cache import cache_folder, forbids_execution
 from quorate.model.program import CONTAINER, PINNED_CONTAINER
@@ -112,11 +120,13 @@ class OwnContainers(Containers):
 
     logs_failures = False
 
-    def __init__(self, slots: int, stack: contextlib.AsyncExitStack, note: Callable[[str], None]) -> None:
+    def __init__(self, task: Task, slots: int, stack: contextlib.AsyncExitStack, note: Callable[[str], None]) -> None:
         folder = cache_folder() / "containers"
         with contextlib.suppress(OSError):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if not os.access(folder, os.W_OK) or forbids_execution(folder) or is_shared(folder):
+        is_usable = os.access(folder, os.W_OK) and not forbids_execution(folder) and not is_shared(folder)
+        # The temporary folder may be in memory, so a full cache sends only a small image there.
+        if not (is_usable and (task.workspace.data or measure_free_bytes(folder) > 2 * INLINE_UNPACKED_BYTES_MAX)):
             folder = Path(stack.enter_context(temporary_place())) / "containers"
         super().__init__(folder, slots)
         self._roots.note = note

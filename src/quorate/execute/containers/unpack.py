@@ -31,10 +31,10 @@ def unpack(
     takes_preload = tree.takes_preload()
     if size > room_bytes:
         raise DiskFull(
-            f"the container image needs {size:,} bytes when unpacked, which is more than the provider's image cache "
-            "quota or its free disk space allows",
+            f"the container image needs {size:,} bytes when unpacked, which is more than this machine has room for",
             field=FIELD,
             limit=f"{room_bytes:,} bytes are left",
+            fix="free some disk space",
         )
     scratch = tree.make_folder("var/tmp") if is_revised else ""
     settings = tree.make_folder("etc") if is_revised else ""
