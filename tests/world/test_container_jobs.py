@@ -160,7 +160,7 @@ def test_an_image_is_checked_again_only_if_it_has_changed(monkeypatch: pytest.Mo
     check = checked_images._check
     monkeypatch.setattr(checked_images, "_check", lambda stream: checks.append(stream) or check(stream))
     first = drafted("tool")
-    checked_images._load_image.cache_clear()  # as in a new process
+    checked_images._loaded.clear()  # as in a new process
     assert drafted("tool").program == first.program
     assert len(checks) == 1
     before = os.stat("tool.tar")

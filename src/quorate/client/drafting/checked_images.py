@@ -11,9 +11,10 @@ import stat
 import threading
 import time
 from collections.abc import Callable
-from functools import lru_cache
 from pathlib import Path
 from typing import IO, Any
+
+from cachetools import LRUCache
 
 from quorate import __version__
 from quorate.client.drafting.input_sources import content_of
@@ -42,13 +43,13 @@ class CheckedImage:
     `content` is empty if the file is too large to be sent inline, and `settings` has no layers.
     """
 
-    def __init__(self, path: Path, stamp: str) -> None:
+    def __init__(self, path: Path, stamp: str, note: Callable[[str], None]) -> None:
         self.path = path
         self.status = path.stat()
         self.content = _read_inline(path) if not stamp or self.status.st_size <= INLINE_BYTES_MAX else b""
         self._stamp = stamp
         self._folder = cache_folder() / "images" / blob_digest(stamp.encode() or self.content).hex()
-        digest, settings, tree = self.recall("tree", _check)
+        digest, settings, tree = self.recall("tree", _check, note)
         self.digest = Digest(bytes.fromhex(digest))
         self.settings = SavedImage(*settings)
         self.tree = RootTree.restore(tree)
@@ -58,14 +59,20 @@ class CheckedImage:
         if self.is_large and not stamp:
             raise TooLarge("the image unpacks to too much to be read from a pipe", field=FIELD, fix=SAVE_TO_FILE)
 
-    def recall(self, question: str, compute: Callable[[IO[bytes]], Any]) -> Any:
+    def recall(self, question: str, compute: Callable[[IO[bytes]], Any], note: Callable[[str], None]) -> Any:
         """Return what `compute` finds in the file, in its JSON form. Of many processes, only one computes it."""
         saved = self._folder / blob_digest(f"{__version__} {question}".encode(errors="replace")).hex()
         with lock_folder(self._folder, is_required=False):
             with contextlib.suppress(OSError, ValueError):
                 return json.loads(saved.read_bytes())
-            with self.path.open("rb") if self._stamp else io.BytesIO(self.content) as stream:
-                answer = json.dumps(compute(stream))
+            said = ProgressNote(f"checking the image ({file_size(self.status.st_size)}), once")
+            slow = threading.Timer(SLOW_CHECK_S, note, [said])
+            slow.start()
+            try:
+                with self.path.open("rb") if self._stamp else io.BytesIO(self.content) as stream:
+                    answer = json.dumps(compute(stream))
+            finally:
+                slow.cancel()
             if self._stamp and self._stamp != _stamp_file(self.path):
                 fix = "wait until nothing writes to it, then try again"
                 raise UnreadableFile(f"{self.path} changed while it was read", field=FIELD, fix=fix)
@@ -76,24 +83,19 @@ class CheckedImage:
         return json.loads(answer)
 
 
-_load_image = lru_cache(maxsize=2)(CheckedImage)
+_loaded: LRUCache[tuple[Path, str], CheckedImage] = LRUCache(2)
 
 
 def check_image(path: Path, note: Callable[[str], None]) -> CheckedImage:
     """Return the image at `path`. The drafts of one process share it. Raises a UserError."""
-    with contextlib.ExitStack() as stack:
-        try:
-            said = ProgressNote(f"checking the image ({file_size(path.stat().st_size)}), once")
-            stack.enter_context(_loading)
-            slow = threading.Timer(SLOW_CHECK_S, note, [said])
-            slow.start()
-            stack.callback(slow.cancel)
-            stamp = _stamp_file(path)
-            return _load_image(path.absolute(), stamp) if stamp else CheckedImage(path, "")
-        except OSError as fault:
-            raise UnreadableFile(
-                f"{path}: {fault.strerror}", field=FIELD, fix="pass a file that you can read"
-            ) from None
+    try:
+        key = (path.absolute(), _stamp_file(path))
+        with _loading:
+            if key not in _loaded or not key[1]:
+                _loaded[key] = CheckedImage(*key, note)
+            return _loaded[key]
+    except OSError as fault:
+        raise UnreadableFile(f"{path}: {fault.strerror}", field=FIELD, fix="pass a file that you can read") from None
 
 
 def _stamp_file(path: Path) -> str:

@@ -19,11 +19,11 @@ _PT_INTERP, _SEGMENT_BYTES = b"\3\0\0\0", 56
 
 def can_pin(image: CheckedImage, program: str, note: Callable[[str], None]) -> bool:
     """`program` is the path of the command in the image, or empty. What the pins miss is said in a note."""
-    if why := image.recall("pins", lambda stream: _unfit_image(read_image(stream), image.tree)):
+    if why := image.recall("pins", lambda stream: _unfit_image(read_image(stream), image.tree), note):
         note(f"the image {why}, so it {REAL}")
         return False
     if file := image.tree.file(program):
-        why = image.recall(f"pins {file}", lambda stream: _unfit_program(_content(read_image(stream), file)))
+        why = image.recall(f"pins {file}", lambda stream: _unfit_program(_content(read_image(stream), file)), note)
     if why:
         note(f"{program[:80]!r} {why}, so it {REAL}")
     return True
