@@ -12,6 +12,7 @@ from quorate.execute.native.editions import EDITIONS, NEWEST_EDITION
 from quorate.execute.runtimes import known_starters
 from quorate.execute.runtimes.published import published
 from quorate.guest import starter
+from quorate.node.roles.provider import selftest
 
 RECORDS = {path.parent.name: json.loads(path.read_text()) for path in Path(__file__).parent.glob("*/starters.json")}
 
@@ -36,10 +37,10 @@ def test_the_names_that_the_client_takes_from_the_live_starter_hold_in_each_rele
 
 
 def test_an_offer_has_room_for_all_editions():
-    """Released nodes refuse an offer with more than 32 capabilities beside its functions. Profiles, tiers and products
-    take up to 13, and containers six. Each native edition takes two, because one names the processor's vendor."""
+    """Released nodes refuse an offer with more than 32 capabilities beside its functions. Models, secret shares and the
+    enclave take one each, and containers six. Each native edition takes two: one names the processor's vendor."""
     runtimes = {variant.capability for runtime in published() for variant in runtime.variants}
-    assert 13 + 6 + len(runtimes) + 2 * len(EDITIONS) <= 32
+    assert len(selftest.tested_words()) + 3 + 6 + len(runtimes) + 2 * len(EDITIONS) <= 32
 
 
 def test_the_newest_edition_runs_the_live_starter():
