@@ -1,4 +1,4 @@
-"""Runs a module of i32 functions in wasmtime and, translated, in the reference; and draws random modules."""
+"""Runs a module in wasmtime and, translated, in the reference; and draws random modules of i32 functions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from functools import cache
 import wasmtime
 
 from quorate.execute.contract_wasm.to_bytecode.arithmetic import ARITHMETIC
-from quorate.execute.contract_wasm.to_bytecode.contract import translate
+from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
 from quorate.language import reference
 from quorate.language.host import Call, CallEnd, Context
 from quorate.language.opcodes import Trap
@@ -25,12 +25,19 @@ TRAPS = {
     wasmtime.TrapCode.INTEGER_OVERFLOW: Trap.OVERFLOW,
     wasmtime.TrapCode.INTEGER_DIVISION_BY_ZERO: Trap.DIVISION_BY_ZERO,
     wasmtime.TrapCode.MEMORY_OUT_OF_BOUNDS: Trap.MEMORY_RANGE,
+    wasmtime.TrapCode.TABLE_OUT_OF_BOUNDS: Trap.INDIRECT_CALL,
+    wasmtime.TrapCode.INDIRECT_CALL_TO_NULL: Trap.INDIRECT_CALL,
+    wasmtime.TrapCode.BAD_SIGNATURE: Trap.INDIRECT_CALL,
 }
 End = tuple[int, ...] | Trap
 
 
 def wasm(text: str) -> bytes:
     return bytes(wasmtime.wat2wasm(text))
+
+
+def translate(module: bytes, function: str) -> bytes:
+    return ModuleTranslation(module, function).binary
 
 
 @cache
@@ -41,8 +48,8 @@ def _engine() -> wasmtime.Engine:
     return wasmtime.Engine(config)
 
 
-def run(contract: VerifiedContract, function: str, arguments: Sequence[int]) -> CallEnd:
-    return reference.run(contract, Call(function, tuple(arguments)), None, Context(bytes(16), bytes(16)))
+def run(contract: VerifiedContract, function: str, arguments: Sequence[int], cycles: int = 10**6) -> CallEnd:
+    return reference.run(contract, Call(function, tuple(arguments), cycles), None, Context(bytes(16), bytes(16)))
 
 
 def _in_wasmtime(module: wasmtime.Module, function: str, arguments: Sequence[int]) -> End:
@@ -56,15 +63,24 @@ def _in_wasmtime(module: wasmtime.Module, function: str, arguments: Sequence[int
     return () if results is None else (results,) if isinstance(results, int) else tuple(results)
 
 
-def agreed(module: bytes, calls: Iterable[Sequence[int]], functions: Iterable[str] = ("f",)) -> list[End]:
-    """The ends of all calls of all functions. Each must be the same on both sides."""
+def _in_reference(contract: VerifiedContract, function: str, arguments: Sequence[int]) -> End:
+    end = run(contract, function, arguments)
+    return Trap.INDIRECT_CALL if end.code == Trap.INDIRECT_CALL else end.trap or end.results
+
+
+def agreed(
+    module: bytes, calls: Iterable[Sequence[int]], functions: Iterable[str] = ("f",), *, narrowed: bool = False
+) -> list[End]:
+    """The ends of all calls of all functions. Each must be the same on both sides, and if `narrowed`, also in the
+    contract that is made for its arguments alone."""
     compiled, calls, ends = wasmtime.Module(_engine(), module), list(calls), []
     for function in functions:
-        contract = load(translate(module, function))
+        translation = ModuleTranslation(module, function)
+        whole = [load(translation.binary)] if translation.is_whole or not narrowed else []
         for arguments in calls:
-            end = run(contract, function, arguments)
-            ends.append(end.trap or end.results)
-            assert ends[-1] == _in_wasmtime(compiled, function, arguments), (function, arguments)
+            ends.append(_in_wasmtime(compiled, function, arguments))
+            for contract in [*whole, load(translation.narrow(arguments))] if narrowed else whole:
+                assert _in_reference(contract, function, arguments) == ends[-1], (function, arguments)
     return ends
 
 

@@ -63,7 +63,8 @@ def _number(word: str) -> int:
     return value
 
 
-def _mode(words: list[str]) -> int:
+def parse_mode(words: list[str]) -> int:
+    """Return the immediate of a LOAD or STORE from the words of its operand."""
     if words[0] == "local" and len(words) == 2 and 0 <= int(words[1]) < LOCALS_MAX:
         return Mode.LOCAL + int(words[1])
     if len(words) == 1 and words[0] != "local":
@@ -144,7 +145,7 @@ class _Assembly:
         if kind is Immediate.CELL:
             value = _number(words[0])
         elif kind is Immediate.MODE:
-            value = _mode(words)
+            value = parse_mode(words)
         elif kind is Immediate.TARGET:
             body.jumps.append((len(body.code) + 1, words[0]))
         elif kind is Immediate.FUNCTION:

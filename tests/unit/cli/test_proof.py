@@ -338,7 +338,12 @@ def test_the_reader_is_told_that_the_line_cuts_an_argument(run: Cli) -> None:
 def test_a_limit_of_proofs_is_not_passed_off_as_a_trap_of_the_module(run: Cli) -> None:
     deeper = "(if (local.get $n) (then (call $down (i32.sub (local.get $n) (i32.const 1)))))"
     Path("m.wat").write_text(f'(module (func $down (export "down") (param $n i32) {deeper}))')
-    assert run("proof", "make", "m.wat", "down", "--arg", "n=64").code == 0
+    refused = run("proof", "make", "m.wat", "down", "--arg", "n=64")
+    assert refused.code == 193
+    assert "not provable, because it reaches a call that is nested too deeply in down" in refused.err
+    # Releases up to 0.5.0 made this proof, so it stays valid.
+    planned = plan("m.wat", "down", {"n": 1}, {}, qp.ProofOptions(rows=4096))
+    Path("m.proof").write_bytes(replace(planned, call=replace(planned.call, arguments=(64,))).prove().data)
     said = "valid: down(n=64) traps with CALL_DEPTH\nthis trap is a limit of proofs; in another engine"
     assert run("verify", "m.proof", "--program", "m.wat").out.startswith(said)
 

@@ -91,10 +91,11 @@ def make(
     Parameters
     ----------
     program
-        A contract (.py, .mha, .mhb), or a WebAssembly module of i32 functions (.wasm, .wat). If it has to be compiled,
+        A contract (.py, .mha, .mhb), or a WebAssembly module (.wasm, .wat). If it has to be compiled,
             the bytecode is written beside the proof as .mhb.
     function
-        An exported function. It must not use state, hashes, signatures, balances, LOG or EMIT.
+        An exported function. It must not use state, hashes, signatures, balances, LOG or EMIT. That of a module takes
+            and returns integers, and its run must not reach a float or an import.
     arg
         One public argument, as NAME=VALUE. Write bytes as text, as hexadecimal after 0x, or as @FILE. Repeatable.
     opening

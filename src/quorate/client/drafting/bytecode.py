@@ -78,15 +78,19 @@ class AppliedFunction(NamedTuple):
             )
 
 
-def applied(source: FileOrBytes, function: str, given: CallValues) -> AppliedFunction:
-    """An empty `function` means the only one of a contract. Raises a UserError."""
+def applied(source: FileOrBytes, function: str, given: CallValues, *, public: bool = False) -> AppliedFunction:
+    """An empty `function` means the only one of a contract. Raises a UserError.
+
+    Unless the arguments are `public`, the program does not depend on them, because it is not encrypted with them.
+    """
     loaded = program_of(source, function)
     contract = contract_of(loaded.binary)
     only = contract.functions[0].name if len(contract.functions) == 1 else ""
     signature = contract_calls.function_named(contract.functions, function or only)
     arguments = _arguments(signature, given)
     place_arguments(arguments, loaded.contract.binary.reserved, loaded.contract.binary.max_memory)
-    return AppliedFunction(loaded, contract, signature.name, encode(arguments_value(arguments)))
+    loaded = loaded.for_run(arguments, hidden=() if public else [one.name for one in signature.parameters])
+    return AppliedFunction(loaded, contract_of(loaded.binary), signature.name, encode(arguments_value(arguments)))
 
 
 def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument, ...]:
@@ -106,9 +110,7 @@ def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument
 def require_kind_with_proofs(path: Path, function: str) -> None:
     """Raises NotProvable, which says what the file is instead, or UnreadableFile."""
     if path.is_dir() or path.suffix.lower() in (".go", ".rs"):
-        raise unprovable(
-            "source code in Go or Rust", "build a module of i32 functions from it, or choose --proof quorum"
-        )
+        raise unprovable("source code in Go or Rust", "build a WebAssembly module from it, or choose --proof quorum")
     if is_contract(path):
         return
     start = start_of(path, "program", len(WASM_MAGIC))

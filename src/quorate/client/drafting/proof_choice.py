@@ -29,7 +29,7 @@ CHECKED_BY_VOTE = ("trust", "rerun")
 
 
 def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
-    limit = "a function of a contract, or an i32 function of a module"
+    limit = "a function of a contract, or an integer function of a module"
     return NotProvable(f"{what} cannot be run with proof stark", field="program", limit=limit, fix=fix)
 
 

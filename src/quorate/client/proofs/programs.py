@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
 from quorate.errors import BadContract, UnreadableFile
 from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.files.saved_text import decode_text, read_bytes
 from quorate.files.tilde import expanded
 from quorate.language.binary import MAGIC
+from quorate.language.host import Argument
 from quorate.language.verify import VerifiedContract, load
 from quorate.model.units import MIB
 
 if TYPE_CHECKING:
+    from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
     from quorate.language.compiler.program import Line
 
 FileOrBytes: TypeAlias = bytes | str | os.PathLike[str]
@@ -32,7 +34,20 @@ class ProvableProgram(NamedTuple):
     lines: Mapping[int, Line] | None
     is_built: bool
     has_other_functions: bool
-    is_module: bool
+    translation: ModuleTranslation | None = None
+
+    def for_run(self, arguments: Sequence[Argument], hidden: Collection[str]) -> ProvableProgram:
+        """Return the program for a call whose `hidden` parameters must not show. It differs only for a large module.
+
+        Raises NotProvable or ProofTooLong if the run of a module cannot be proved.
+        """
+        if self.translation is None:
+            return self
+        numbers = cast("Sequence[int]", arguments)
+        parameters = self.contract.binary.exports[0].parameters
+        shown = [None if name in hidden else number for (name, _), number in zip(parameters, numbers, strict=True)]
+        binary = self.translation.for_run(numbers, shown)
+        return self if binary == self.binary else self._replace(binary=binary, contract=load(binary))
 
 
 def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
@@ -54,20 +69,33 @@ def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
     """Bytecode and WebAssembly are known by their first bytes, sources by the end of their names. Of a module, only
     what `function` needs is translated."""
     data, path = read_bytes(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
+    if _is_module(data, path):
+        return _translated(data, path, function)
     if data.startswith(MAGIC):
         binary, lines = data, None
     else:
-        binary, lines = _built(data, path, function)
-    contract, is_module = load(binary), _is_module(data, path)
-    has_others = is_module or len(contract.binary.exports) > 1
-    return ProvableProgram(binary, contract, lines, binary != data, has_others, is_module)
+        binary, lines = _built(data, path)
+    contract = load(binary)
+    return ProvableProgram(binary, contract, lines, binary != data, len(contract.binary.exports) > 1)
 
 
 def _is_module(data: bytes, path: Path) -> bool:
+    if path.suffix.lower() in (".py", ".mha"):
+        return False
     return data.startswith(WASM_MAGIC) or (path.suffix.lower() == ".wat" and not data.startswith(MAGIC))
 
 
-def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, Line] | None]:
+def _translated(data: bytes, path: Path, function: str) -> ProvableProgram:
+    from quorate.client.wasm_text import module_from_text
+    from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
+
+    module = data if data.startswith(WASM_MAGIC) else module_from_text(_text(data, path).encode(), "program")
+    translation = ModuleTranslation(module, function)
+    binary = translation.binary
+    return ProvableProgram(binary, load(binary), None, is_built=True, has_other_functions=True, translation=translation)
+
+
+def _built(data: bytes, path: Path) -> tuple[bytes, Mapping[int, Line] | None]:
     """Each translator is loaded only if it is needed: a check of bytecode needs none."""
     if path.suffix.lower() == ".py":
         from quorate.language.compiler.program import compile_contract
@@ -78,13 +106,7 @@ def _built(data: bytes, path: Path, function: str) -> tuple[bytes, Mapping[int, 
         from quorate.language.assembler import assemble
 
         return assemble(_text(data, path)), None
-    if _is_module(data, path):
-        from quorate.client.wasm_text import module_from_text
-        from quorate.execute.contract_wasm.to_bytecode.contract import translate
-
-        module = data if data.startswith(WASM_MAGIC) else module_from_text(_text(data, path).encode(), "program")
-        return translate(module, function), None
-    limit = "a contract as .py, .mha or .mhb, or a module of i32 functions as .wasm or .wat"
+    limit = "a contract as .py, .mha or .mhb, or a WebAssembly module as .wasm or .wat"
     raise BadContract(f"{path} is not a kind of program whose runs can be proved", field="program", limit=limit)
 
 

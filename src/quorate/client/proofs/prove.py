@@ -10,7 +10,8 @@ from quorate.client.proofs.arguments import NamedValues, value_for
 from quorate.client.proofs.openings import ProofOpening
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, program_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
-from quorate.errors import InvalidField, WrongArguments
+from quorate.errors import InvalidField, NotProvable, WrongArguments
+from quorate.execute.contract_wasm.to_bytecode.mark import is_cut_short
 from quorate.language.binary import ArgumentKind, Export
 from quorate.language.host import Argument, Call
 from quorate.language.opcodes import CELL_MAX
@@ -106,7 +107,7 @@ def make(
         options: What the proof is bound to, and its limits.
 
     Raises:
-        NotProvable: The function can reach an instruction that cannot be proved.
+        NotProvable: The function can reach an instruction that cannot be proved, or a module's run does.
         ProofTooLong: The run has too many steps for a proof.
 
     Example:
@@ -136,7 +137,12 @@ def plan(
     nonce = secrets.token_bytes(NONCE_BYTES) if options.nonce is None else nonce_of(options.nonce)
     hiding = Hidden(tuple(values), salt or secrets.token_bytes(SALT_BYTES)) if values else None
     terms = ProofTerms(purpose, nonce, hiding, options.rows)
-    rows: int = shipped().statement(program.binary, call, terms).rows
+    program = program.for_run(call.arguments, hidden=values)
+    statement = shipped().statement(program.binary, call, terms)
+    if is_cut_short(program.contract.binary, statement.trap):
+        message = f"the run is not provable, because it does not end within {cycles:,} cycles"
+        raise NotProvable(message, field="cycles", fix="increase --cycles, or omit it")
+    rows: int = statement.rows
     if hiding and options.rows is None:
         rows = max(rows, HIDDEN_ROWS_MIN)
     return PlannedProof(program, call, terms._replace(rows=rows))

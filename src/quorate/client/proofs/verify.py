@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 import msgspec
 
@@ -21,9 +21,10 @@ from quorate.client.proofs.arguments import NamedValues, value_for
 from quorate.client.proofs.programs import BYTECODE_SUFFIX, FileOrBytes, name_of, start_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
 from quorate.errors import BadProof
+from quorate.execute.contract_wasm.to_bytecode.mark import is_cut_short
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX
 from quorate.files.saved_text import read_bytes
-from quorate.language.binary import address_of
+from quorate.language.binary import Binary, address_of
 from quorate.language.opcodes import Trap
 from quorate.model.codec import VERSION, decode, entry_in
 from quorate.model.stark import StarkProof, StarkStatement
@@ -203,7 +204,7 @@ class _Reading:
         declared = require_declared(self.statement, binary)  # the kinds decide how the reader's arguments are read
         self._compare_arguments()
         self._compare_result()
-        self._compare_limit(declared.max_cycles)
+        self._compare_limit(declared)
         self._compare_purpose()
         endorsement = self._endorsement()
         system.verify(binary, self.proof)
@@ -237,13 +238,19 @@ class _Reading:
     def _named(self, source: FileOrBytes) -> bytes:
         try:
             program = programs.program_of(source, self.statement.function)
-        except (errors.UnknownFunction, errors.NotProvable) as fault:
+            binary = program.binary
+            if program.translation is not None and not program.translation.is_whole:
+                statements.require_fit(self.statement, program.contract.binary.exports[0])
+                shown = [statements.decode_argument(argument) for argument in self.statement.arguments]
+                binary = program.translation.for_statement(cast("list[int | None]", shown))
+        except (errors.UnknownFunction, errors.NotProvable, errors.ProofTooLong) as fault:
             raise BadProof(fault.message, field="function") from None
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
-        if program.is_module and self.statement.trap in _LIMITS_OF_THE_MACHINE:
+        # Only the plain translation can end like this. Released versions made such proofs, so they stay valid.
+        if program.translation is not None and self.statement.trap in _LIMITS_OF_THE_MACHINE:
             self.notes.append("this trap is a limit of proofs; in another engine the module may end otherwise")
-        return self._same_program(program.binary, name_of(source, "yours"))
+        return self._same_program(binary, name_of(source, "yours"))
 
     def _same_program(self, binary: bytes, name: str) -> bytes:
         if address_of(binary) != self.statement.program:
@@ -305,8 +312,11 @@ class _Reading:
             options = "--function and --arg" if self.chosen else "--arg"
             self.notes.append(f"the maker of the proof chose {', '.join(free)}; demand yours with {options}")
 
-    def _compare_limit(self, allowed: int) -> None:
+    def _compare_limit(self, program: Binary) -> None:
         """With a low limit, anybody can prove that any function runs out of cycles."""
+        allowed = program.max_cycles
+        if is_cut_short(program, self.statement.trap):
+            raise BadProof("the proof cuts the run of a module short, and shows nothing about its end", field="cycles")
         if self.statement.trap != Trap.OUT_OF_CYCLES or self.statement.cycles_max >= allowed:
             return
         said = f"the maker of the proof gave the run {self.statement.cycles_max:,} of the program's {allowed:,} cycles"

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.i32_modules import agreed, wasm
+from tests.support.i32_modules import agreed, translate, wasm
+from tests.support.wide_modules import large_module
 
 import quorate.proofs as qp
+from quorate.client.drafting.bytecode import applied
+from quorate.client.proofs.prove import plan
+from quorate.errors import NotProvable, ProofTooLong
+from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
+from quorate.language.host import Call
+from quorate.language.opcodes import Trap
 from quorate.model.codec import decode, encode
 from quorate.model.stark import StarkProof
+from quorate.verify.stark.system import ProofTerms, shipped
 
 pytestmark = pytest.mark.slow
 
@@ -30,3 +38,63 @@ def test_a_module_is_proved_and_no_other_module_passes_for_it():
     true = decode(proof.data, StarkProof)
     forged = replace(true, statement=replace(true.statement, results=(result + 1,)))
     assert qp.verify(encode(forged), module, qp.Expected(result=result + 1)).differs == "proof"
+
+
+LIMITED = """(module (import "env" "now" (func $now)) (memory 1) (func $deep (call $deep))
+  (func (export "f") (param $way i32) (result i64)
+    (if (i32.eq (local.get 0) (i32.const 1)) (then (drop (f32.const 1))))
+    (if (i32.eq (local.get 0) (i32.const 2)) (then (call $now)))
+    (if (i32.eq (local.get 0) (i32.const 3)) (then (call $deep)))
+    (if (i32.eq (local.get 0) (i32.const 4)) (then (drop (memory.grow (i32.const 1000)))))
+    (i64.const 0x7000000000000001)))"""
+TERMS = ProofTerms(bytes(32), bytes(32))
+
+
+def test_what_a_run_does_not_reach_refuses_nothing():
+    proof = qp.make(wasm(LIMITED), "f", {"way": 0})
+    assert qp.verify(proof.data, wasm(LIMITED), qp.Expected(result=0x7000000000000001))
+
+
+@pytest.mark.parametrize(("way", "named"), [(1, "f32.const"), (2, "env.now"), (3, "deeply in deep"), (4, "grow")])
+def test_a_run_that_is_not_provable_has_no_proof_and_makes_no_job(way, named):
+    module = wasm(LIMITED)
+    for shown, hidden in (({"way": way}, {}), ({}, {"way": way})):
+        with pytest.raises(NotProvable, match=named):
+            qp.make(module, "f", shown, hidden)
+    with pytest.raises(NotProvable, match=named):
+        applied(module, "f", [way], public=True)
+    # The proof system itself finds no end that fits a table, so the ledger and receipts need no rule for this.
+    with pytest.raises(ProofTooLong):
+        shipped().prove(translate(module, "f"), Call("f", (way,)), TERMS)
+
+
+def test_a_proof_that_cuts_such_a_run_short_is_invalid():
+    module = wasm(LIMITED)
+    program = translate(module, "f")
+    proof = shipped().prove(program, Call("f", (1,), 200), TERMS)
+    assert proof.statement.trap == Trap.OUT_OF_CYCLES
+    for given in (module, program):
+        assert qp.verify(encode(proof), given).differs == "cycles"
+    with pytest.raises(NotProvable, match="200 cycles"):
+        qp.make(program, "f", {"way": 1}, options=qp.ProofOptions(cycles=200))
+
+
+def test_the_verifier_derives_the_part_of_a_large_module_from_the_statement():
+    module = large_module(25_000)
+    [(result,)] = agreed(module, [(299, 5)], narrowed=True)
+    proof = qp.make(module, "f", {"which": 299, "value": 5})
+    assert qp.verify(proof.data, module, qp.Expected(result=result))
+    assert qp.verify(proof.data, module.replace(b"20221", b"20229").replace(b"20222", b"20229")).differs == "program"
+
+
+def test_the_bytecode_of_a_large_module_does_not_depend_on_hidden_arguments():
+    module = large_module()
+    programs = {
+        plan(module, "f", {"which": 299}, {"value": value}, qp.ProofOptions()).program.binary for value in (2, -9)
+    }
+    assert programs == {ModuleTranslation(module, "f").for_statement((299, None))}
+    assert applied(module, "f", [0, 2]).program == applied(module, "f", [1, -9]).program
+    with pytest.raises(NotProvable, match=r"function 299 .*hidden arguments has no room"):
+        qp.make(module, "f", {"value": 2}, {"which": 299})
+    with pytest.raises(NotProvable, match=r"data .*hidden arguments has no room"):
+        qp.make(large_module(25_000), "f", {"which": 0}, {"value": 2})

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import random
 import re
+from functools import partial
+from hashlib import sha256
 
 import pytest
 from blake3 import blake3
-from tests.support.i32_modules import BINARY, UNARY, RandomModule, agreed, run, wasm
+from tests.support.i32_modules import BINARY, UNARY, RandomModule, agreed, run, translate, wasm
 from tests.support.long_mode import FRESH, LONG
 from tests.support.repository import ROOT
 
 from quorate.errors import MalformedModule, NotProvable, NotWasm, TooLarge, UnknownFunction, UserError
 from quorate.execute.contract_wasm.to_bytecode.body import NAMES
-from quorate.execute.contract_wasm.to_bytecode.contract import NOT_AN_I32, translate
+from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
+from quorate.execute.contract_wasm.to_bytecode.entry import NOT_AN_I32
 from quorate.execute.contract_wasm.to_bytecode.module import MODULE_BYTES_MAX
 from quorate.language.opcodes import Trap
 from quorate.language.verify import load
@@ -39,6 +42,16 @@ def test_the_translation_never_changes():
     ]
     assert blake3(translate(GCD, "gcd")).hexdigest()[:16] == "8725de5007eb7cd0"
     assert blake3(b"".join(translate(data, "f") for data in modules)).hexdigest()[:16] == "788615d4e56f94c4"
+
+
+def test_a_module_that_only_moves_i64_keeps_the_bytecode_of_release_5():
+    head = """(memory 2) (global (mut i32) (i32.const -4)) (global (mut i32) (i32.const -9)) (global i64 (i64.const 1))
+        (data "p") (data (i32.const 9) "abc") (table 1 funcref) (elem (i32.const 5) 0) (func)"""
+    body = """(param i32) (result i32) (local i64 f32)
+        (local.set 1 (select (i64.load (local.get 0)) (i64.const -5) (local.get 0)))
+        (i64.store (i32.const 8) (local.tee 1 (local.get 1))) (global.set 1 (memory.size))
+        (global.get 0) return (call 0) unreachable"""
+    assert sha256(translate(module(body, head), "f")).hexdigest()[:16] == "e1ecd0b4f53392b8"
 
 
 @pytest.mark.parametrize("outside", [2**31, 2**32 + 12, -(2**31) - 1, 2**63 - 1, -(2**63)])
@@ -79,8 +92,9 @@ def test_later_data_overwrites_earlier_data_and_passive_data_is_not_placed():
     assert agreed(data, [(1 << 20,), (0,)]) == [(int.from_bytes(b"a\0Xd", "little"),), (0,)]
 
 
-def test_endless_recursion_ends_with_a_trap():
-    assert run(load(translate(module("(call 0)"), "f")), "f", ()).trap is Trap.CALL_DEPTH
+def test_endless_recursion_of_a_plain_module_is_not_provable():
+    with pytest.raises(NotProvable, match="nested too deeply in f"):
+        ModuleTranslation(module("(call 0)"), "f").for_run((), ())
 
 
 def test_hundreds_of_short_lived_locals_share_slots():
@@ -89,39 +103,51 @@ def test_hundreds_of_short_lived_locals_share_slots():
 
 
 REFUSED = {
-    "i64.add in f": ("(drop (i64.add (i64.const 1) (i64.const 2)))", ""),
-    "i32.wrap_i64 in f": ("(result i32) (i32.wrap_i64 (i64.const 1))", ""),
-    "f64.mul in f": ("(param f64) (result f64) (f64.mul (local.get 0) (local.get 0))", ""),
+    "f64.mul in f": ("(local f64) (drop (f64.mul (local.get 0) (local.get 0)))", ""),
     "f32.const in deep": ("(call $near)", "(func $deep (drop (f32.const 1))) (func $near (call $deep))"),
-    "memory.grow in function 0": ("(call 0)", "(memory 1) (func (drop (memory.grow (i32.const 1))))"),
-    "call_indirect in f": ("(call_indirect (i32.const 0))", "(table 1 funcref)"),
+    "i32.trunc_sat_f32_s in f": ("(local f32) (drop (i32.trunc_sat_f32_s (local.get 0)))", ""),
+    "f64.load in function 0": ("(call 0)", "(memory 1) (func (drop (f64.load (i32.const 1))))"),
+    "table.grow in f": ("(local funcref) (drop (table.grow (local.get 0) (i32.const 1)))", "(table 1 funcref)"),
+    "imported or computed table in f": ("(call_indirect (i32.const 0))", '(import "e" "t" (table 1 funcref))'),
     "return_call in f": ("(return_call 0)", ""),
     "v128 in f": ("(drop (i32x4.splat (i32.const 1)))", ""),
-    "data.drop in f": ("(data.drop 0)", '(data "a")'),
     "try_table in f": ("(try_table)", ""),
     "call of the import env.now in f": ("(call 0)", '(import "env" "now" (func))'),
-    "the import env.now in function 0": ("", '(import "env" "now" (func)) (start 0)'),
-    "global.get of the import env.g in f": ("(drop (global.get 0))", '(import "env" "g" (global i32))'),
+    "call of the import env.now": ("", '(import "env" "now" (func)) (start 0)'),
+    "global.get of a global (import)": ("(drop (global.get 0))", '(import "env" "g" (global i32))'),
+    "global.get of a global (f32)": ("(drop (global.get 0))", "(global f32 (f32.const 1))"),
+    "global.set of a global (i32)": (
+        "(global.set 0 (i32.const 1))",
+        "(global (mut i32) (i32.add (i32.const 1) (i32.const 1)))",
+    ),
     "memory.size of the import env.m in f": ("(drop (memory.size))", '(import "env" "m" (memory 1))'),
-    "global.get of a global i64 in f": ("(drop (global.get 0))", "(global i64 (i64.const 1))"),
-    "global.get of a computed global": ("(drop (global.get 0))", "(global i32 (i32.add (i32.const 1) (i32.const 1)))"),
-    "the type (i64) -> () in f": ("(param i64)", ""),
-    "block of the type () -> (i64) in f": ("(drop (block (result i64) (i64.const 1)))", ""),
-    "local.get of a local f32 in f": ("(local f32) (drop (local.get 0))", ""),
+    "memory.grow beyond 16 MiB in f": ("(drop (memory.grow (i32.const 300)))", "(memory 1)"),
+    "i32.load below the last 12 MiB of the memory in f": ("(drop (i32.load (i32.const 8)))", "(memory 300)"),
+    "memory.copy below the last": ("(memory.copy (i32.const 19000000) (i32.const 0) (i32.const 1))", "(memory 300)"),
+    "nested too deeply in f": ("(drop (i64.eqz (i64.const 1))) (call 0)", ""),
     "call of the import ?[2J.? in f": ("(call 0)", '(import "\\1b[2J" "\\n" (func))'),
 }
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("named", REFUSED)
-def test_anything_else_is_refused_by_name(named):
-    with pytest.raises(NotProvable, match=re.escape(named) + ".*--proof quorum"):
-        translate(module(*REFUSED[named]), "f")
+def test_a_run_that_reaches_anything_else_is_refused_by_name_and_never_ends(named):
+    translation = ModuleTranslation(module(*REFUSED[named]), "f")
+    for attempt in (partial(translation.for_run, shown=()), translation.narrow):
+        with pytest.raises(NotProvable, match=re.escape(named) + ".*--proof quorum"):
+            attempt(())
+    assert run(load(translation.binary), "f", (), 10_000).trap is Trap.OUT_OF_CYCLES
 
 
-def test_a_panic_of_rust_is_told_its_cure():
-    with pytest.raises(NotProvable, match="-C lto"):
-        translate(module("(call 0)", "(func $panic_fmt (drop (i64.extend_i32_u (i32.const 1))))"), "f")
+@pytest.mark.slow
+@pytest.mark.parametrize("locals_count", [0, 12, 60, 126])
+def test_recursion_stops_before_any_limit_of_the_machine(locals_count):
+    """Each level also calls a function with the largest frame, which calls two routines."""
+    leaf = f"(func {_live_locals(127)} {'i64.const 1 ' * 63} i64.clz {'drop ' * 63})"
+    translation = ModuleTranslation(module(f"{_live_locals(locals_count)} (call 0) (call 1)", leaf), "f")
+    with pytest.raises(NotProvable, match="nested too deeply in f"):
+        translation.for_run((), ())
+    assert run(load(translation.binary), "f", (), 100_000).trap is Trap.OUT_OF_CYCLES
 
 
 def test_numeric_instructions_have_the_names_of_the_text_format():
@@ -137,19 +163,22 @@ def _live_locals(count: int) -> str:
 
 
 TOO_MUCH = {
-    "locals in f": lambda: module(_live_locals(129)),
+    "locals in one function": lambda: module(_live_locals(129)),
     "operands at once": lambda: module("i32.const 1 " * 254 + "drop " * 254),
-    "254 cells": lambda: module("i32.const 1 " * 253 + "i32.eqz " + "drop " * 253),
+    "locals and operands": lambda: module("i32.const 1 " * 253 + "i32.eqz " + "drop " * 253),
+    "f has the type": lambda: module("(param f32)"),
     "parameters": lambda: module(f"(param{' i32' * 17})"),
     "results of a function": lambda: module(f"(result{' i32' * 17}) unreachable"),
     "values of a block": lambda: module(f"(block (result{' i32' * 17}) unreachable) unreachable"),
     "functions": lambda: module("".join(f"(call {at})" for at in range(255)), "(func)" * 255),
-    "bytes of memory": lambda: module("(drop (memory.size))", "(memory 257)"),
     "bytes of code and data": lambda: module(
-        "(drop (memory.size))", f'(memory 1) (data (i32.const 0) "{"x" * 40_000}")'
+        "(memory.copy (i32.const 40000) (i32.const 0) (i32.const 40000))",
+        f'(memory 2) (data (i32.const 0) "{"x" * 40_000}")',
     ),
-    "bytes of code for": lambda: module("block " + "i32.const 1 " * 250 + "br_table" + " 0 1" * 2000 + " end"),
-    "bytes of WebAssembly code": lambda: module("nop " * 263_000),
+    "bytes of code for": lambda: module("block " + "i32.const 1 " * 150 + "br_table" + " 0 1" * 2000 + " end"),
+    "elements of a table": lambda: module(
+        "(call_indirect (i32.const 0))", "(table 99999 funcref) (elem (i32.const 70000) 0)"
+    ),
     "computed address": lambda: module("", '(import "e" "g" (global i32)) (memory 1) (data (global.get 0) "a")'),
 }
 
@@ -158,7 +187,7 @@ TOO_MUCH = {
 @pytest.mark.parametrize("named", TOO_MUCH)
 def test_what_a_contract_has_no_room_for_is_refused_by_name(named):
     with pytest.raises(NotProvable, match=named):
-        translate(TOO_MUCH[named](), "f")
+        ModuleTranslation(TOO_MUCH[named](), "f").narrow(())
 
 
 @pytest.mark.slow

@@ -1,2 +1,2 @@
-"""Translates WebAssembly modules of i32 functions to bytecode, so that their runs can be proved. The entry is
-`contract.translate`; docs/spec/wasm-to-bytecode.md has the mapping."""
+"""Translates WebAssembly modules to bytecode, so that their runs can be proved. The entry is
+`contract.ModuleTranslation`; docs/spec/wasm-to-bytecode.md has the mapping."""

@@ -26,7 +26,7 @@ def _wrapping(op: str, combine: Callable[[int, int], int], code: GrowingCode) ->
     code.push(min(corners()), max(corners()))
 
 
-def _bitwise(op: str, code: GrowingCode) -> None:
+def bitwise(op: str, code: GrowingCode) -> None:
     operands = code.take(2)
     for operand in operands:
         if operand.constant:
@@ -122,7 +122,7 @@ def _extend(bits: int, code: GrowingCode) -> None:
     code.stack[-1].signed(bits)
 
 
-_ORDERS: Final = {"lt": "LT", "gt": "GT", "le": "LTE", "ge": "GTE"}
+ORDERS: Final = {"lt": "LT", "gt": "GT", "le": "LTE", "ge": "GTE"}
 ARITHMETIC: Final[dict[str, Callable[[GrowingCode], None]]] = {
     "i32.add": partial(_wrapping, "ADD", operator.add),
     "i32.sub": partial(_wrapping, "SUB", operator.sub),
@@ -131,7 +131,7 @@ ARITHMETIC: Final[dict[str, Callable[[GrowingCode], None]]] = {
     "i32.div_u": partial(_divide, "DIV", BoundedCell.unsigned),
     "i32.rem_s": partial(_divide, "MOD", BoundedCell.signed),
     "i32.rem_u": partial(_divide, "MOD", BoundedCell.unsigned),
-    **{f"i32.{name}": partial(_bitwise, name.upper()) for name in ("and", "or", "xor")},
+    **{f"i32.{name}": partial(bitwise, name.upper()) for name in ("and", "or", "xor")},
     "i32.shl": _shift_left,
     "i32.shr_s": partial(_shift_right, BoundedCell.signed),
     "i32.shr_u": partial(_shift_right, BoundedCell.unsigned),
@@ -141,8 +141,8 @@ ARITHMETIC: Final[dict[str, Callable[[GrowingCode], None]]] = {
     "i32.eqz": _is_zero,
     "i32.eq": partial(_compare, "EQ", BoundedCell.unsigned),
     "i32.ne": partial(_compare, "NEQ", BoundedCell.unsigned),
-    **{f"i32.{name}_s": partial(_compare, op, BoundedCell.biased) for name, op in _ORDERS.items()},
-    **{f"i32.{name}_u": partial(_compare, op, BoundedCell.unsigned) for name, op in _ORDERS.items()},
+    **{f"i32.{name}_s": partial(_compare, op, BoundedCell.biased) for name, op in ORDERS.items()},
+    **{f"i32.{name}_u": partial(_compare, op, BoundedCell.unsigned) for name, op in ORDERS.items()},
     "i32.extend8_s": partial(_extend, 8),
     "i32.extend16_s": partial(_extend, 16),
 }

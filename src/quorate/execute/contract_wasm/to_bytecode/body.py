@@ -1,27 +1,32 @@
-"""Decodes the functions that a call can reach. Whatever has no translation is refused here, by name."""
+"""Decodes the body of a function. An instruction without a translation is kept, with its name."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from quorate.execute.contract_wasm.to_bytecode.arithmetic import ARITHMETIC
-from quorate.execute.contract_wasm.to_bytecode.memory import ACCESSES, USES_MEMORY
-from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, printable, signed_number, too_large
+from quorate.errors import NotProvable
+from quorate.execute.contract_wasm.to_bytecode.memory import ACCESSES
+from quorate.execute.contract_wasm.to_bytecode.module import NULL, ValidModule, signed_number, too_large
 from quorate.execute.wasm.sections import VALUE_TYPES, FunctionType, Reader
-from quorate.language.binary import FUNCTIONS_MAX, RESULTS_MAX
-from quorate.model.units import KIB
+from quorate.language.binary import RESULTS_MAX
+from quorate.language.opcodes import Trap
 
-REACHED_BYTES_MAX: Final = 256 * KIB
-"""Bounds the work for a hostile module. The translation of so much real code would not fit a contract anyway."""
-OPENERS: Final = frozenset({"block", "loop", "if"})
+OPENERS: Final = frozenset({"block", "loop", "if", "try_table"})
 LOCAL_USES: Final = frozenset({"local.get", "local.set", "local.tee"})
-_PLAIN: Final = frozenset({"unreachable", "nop", "else", "end", "return", "drop", "select", *ARITHMETIC})
-_INDICES: Final = {"br": 1, "br_if": 1, "call": 1, "global.get": 1, "global.set": 1, "memory.copy": 2}
-_INDICES.update(dict.fromkeys(("memory.size", "memory.fill", *LOCAL_USES), 1) | dict.fromkeys(ACCESSES, 2))
+_ONE_INDEX: Final = """br br_if call return_call throw global.get global.set memory.size memory.grow memory.fill
+    data.drop elem.drop ref.func table.get table.set table.grow table.size table.fill"""
+_TWO_INDICES: Final = "call_indirect return_call_indirect memory.copy memory.init table.init table.copy"
+_INDICES: Final = {
+    **dict.fromkeys((*_ONE_INDEX.split(), *LOCAL_USES), 1),
+    **dict.fromkeys((*_TWO_INDICES.split(), *ACCESSES, "f32.load", "f64.load", "f32.store", "f64.store"), 2),
+}
+_FLOAT_BYTES: Final = {"f32.const": 4, "f64.const": 8}
+_VECTOR_ACCESSES: Final = frozenset({*range(12), *range(84, 94)})
+_VECTOR_BYTES: Final = {12: 16, 13: 16, **dict.fromkeys((*range(21, 35), *range(84, 92)), 1)}
+_CATCHES_WITH_TAG: Final = (0, 1)
 _TYPED_SELECT: Final = 0x1C
 _NO_RESULT: Final = -0x40
-_NO_IMPORTS: Final = "build the module without imports, or run it as a job with --proof quorum"
+_TABLE_POSITIONS_MAX: Final = 1 << 16
 PREFIX: Final = 0xFC
 # The names of WebAssembly's instructions. Source: core specification 2.0, section 5.4.
 _INTEGER_TESTS = "eqz eq ne lt_s lt_u gt_s gt_u le_s le_u ge_s ge_u"
@@ -68,123 +73,109 @@ NAMES: Final = {code: family + name for first, family, names in _RUNS for code, 
 
 
 class WasmInstruction(NamedTuple):
-    """`operands` are the immediates. Those of a block are the counts of its parameters and results."""
+    """`operands` are the immediates. That of a block is its position in `DecodedBody.block_types`."""
 
     name: str
-    operands: tuple[int, ...]
+    operands: tuple[int, ...] = ()
 
 
 class DecodedBody(NamedTuple):
-    """`wide_locals` are those of type i64."""
+    """A function. `local_types` begins with the types of the parameters."""
 
     signature: FunctionType
-    wide_locals: frozenset[int]
+    local_types: list[str]
+    block_types: list[FunctionType]
     instructions: list[WasmInstruction]
-
-
-def _foreign(signature: FunctionType) -> bool:
-    return any(kind != "i32" for kind in signature.params + signature.results)
 
 
 class _Decoder:
     def __init__(self, module: ValidModule, function: int, reader: Reader) -> None:
-        self.module, self.function, self.reader = module, function, reader
-        self.signature = module.outline.functions[function]
-        self.local_types = list(self.signature.params)
-        for _ in range(reader.count()):  # validation has bounded the sum
-            count = reader.number()
-            self.local_types += [self._value_type(reader.byte())] * count
-        self.type_faults: list[str] = []
+        self.module, self.reader = module, reader
+        signature = module.outline.functions[function]
+        self.body = DecodedBody(signature, list(signature.params), [], [])
 
     def _value_type(self, code: int) -> str:
         if code not in VALUE_TYPES:
-            raise self.module.refusal(self.function, f"the type {code:#x}")
+            raise NotProvable(f"the module uses the type {code:#x}", field="module")
         return VALUE_TYPES[code]
 
-    def _block_type(self, name: str) -> tuple[int, int]:
-        code = signed_number(self.reader)
+    def _block_type(self, name: str) -> int:
+        reader = self.reader
+        code = signed_number(reader)
         if code >= 0:
             signature = self.module.types[code]
         else:
             signature = FunctionType((), () if code == _NO_RESULT else (self._value_type(code & 0x7F),))
-        if _foreign(signature):
-            self.type_faults.append(f"{name} of the type {printable(str(signature))}")
         if max(map(len, signature)) > RESULTS_MAX:
             raise too_large("values of a block", RESULTS_MAX)
-        return len(signature.params), len(signature.results)
+        for _ in range(reader.count() if name == "try_table" else 0):
+            if reader.byte() in _CATCHES_WITH_TAG:
+                reader.number()
+            reader.number()
+        self.body.block_types.append(signature)
+        return len(self.body.block_types) - 1
 
     def _operands(self, code: int, name: str) -> tuple[int, ...]:
         reader = self.reader
-        if code == _TYPED_SELECT:
-            reader.number()
-            self._value_type(reader.byte())
-        if name in _PLAIN:
-            return ()
         if name in _INDICES:
             return tuple(reader.number() for _ in range(_INDICES[name]))
         if name in OPENERS:
-            return self._block_type(name)
-        if name in ("i32.const", "i64.const"):
+            return (self._block_type(name),)
+        if name in ("i32.const", "i64.const", "ref.null"):
             return (signed_number(reader),)
         if name == "br_table":
             return tuple(reader.number() for _ in range(reader.count() + 1))
-        raise self.module.refusal(self.function, name)
+        if code == _TYPED_SELECT:
+            reader.number()
+            self._value_type(reader.byte())
+        elif name == "v128":
+            number = reader.number()
+            if number in _VECTOR_ACCESSES:
+                reader.number()
+                reader.number()
+            reader.skip(_VECTOR_BYTES.get(number, 0))
+        reader.skip(_FLOAT_BYTES.get(name, 0))
+        return ()
 
-    def _check_target(self, name: str, operands: tuple[int, ...]) -> None:
-        module = self.module
-        if name == "call" and operands[0] < len(module.imported_functions):
-            raise module.refusal(self.function, f"call of {_import_named(module, operands[0])}", fix=_NO_IMPORTS)
-        if name.startswith("global.") and isinstance(reason := module.globals[operands[0]], str):
-            raise module.refusal(self.function, f"{name} of {reason}")
-        if name in USES_MEMORY and module.imported_memory:
-            what = f"{name} of the import {printable(module.imported_memory)}"
-            raise module.refusal(self.function, what, fix=_NO_IMPORTS)
-        if name in LOCAL_USES and self.local_types[operands[0]] not in ("i32", "i64"):
-            self.type_faults.append(f"{name} of a local {self.local_types[operands[0]]}")
-
-    def body(self) -> DecodedBody:
-        instructions = []
-        while self.reader.at < self.reader.end:
-            code = self.reader.byte()
+    def run(self) -> DecodedBody:
+        reader = self.reader
+        for _ in range(reader.count()):  # validation has bounded the sum
+            count = reader.number()
+            self.body.local_types.extend([self._value_type(reader.byte())] * count)
+        while reader.at < reader.end:
+            code = reader.byte()
             if code == PREFIX:
-                code = (PREFIX << 8) + self.reader.number()
-            name = NAMES.get(code, f"the instruction {code:#x}")
-            operands = self._operands(code, name)
-            self._check_target(name, operands)
-            instructions.append(WasmInstruction(name, operands))
-        # Types come last: the name of an instruction tells the author more.
-        if _foreign(self.signature):
-            self.type_faults.append(f"the type {printable(str(self.signature))}")
-        if self.type_faults:
-            raise self.module.refusal(self.function, self.type_faults[0])
-        if len(self.signature.results) > RESULTS_MAX:
-            raise too_large("results of a function", RESULTS_MAX)
-        used = {operands[0] for name, operands in instructions if name in LOCAL_USES}
-        return DecodedBody(
-            self.signature, frozenset(one for one in used if self.local_types[one] == "i64"), instructions
-        )
+                code = (PREFIX << 8) + reader.number()
+            if code not in NAMES:
+                raise NotProvable(f"the module uses the instruction {code:#x}", field="module")
+            self.body.instructions.append(WasmInstruction(NAMES[code], self._operands(code, NAMES[code])))
+        return self.body
 
 
-def _import_named(module: ValidModule, function: int) -> str:
-    item = module.imported_functions[function]
-    return f"the import {printable(f'{item.module}.{item.name}')}"
+def body_span(module: ValidModule, function: int) -> tuple[int, int]:
+    """Return where the body of a function that is not imported begins and ends in the module."""
+    return module.outline.bodies[function - len(module.imported_functions)]
 
 
-def reached_bodies(module: ValidModule, roots: Iterable[int]) -> dict[int, DecodedBody]:
-    """The functions `roots` and all that they call, by index. Raises NotProvable."""
-    bodies: dict[int, DecodedBody] = {}
-    waiting, size_bytes = list(roots), 0
-    for function in waiting:
-        if function in bodies:
-            continue
-        if function < len(module.imported_functions):
-            raise module.refusal(function, _import_named(module, function), fix=_NO_IMPORTS)
-        start, end = module.outline.bodies[function - len(module.imported_functions)]
-        size_bytes += end - start
-        if size_bytes > REACHED_BYTES_MAX:
-            raise too_large("bytes of WebAssembly code", REACHED_BYTES_MAX)
-        if len(bodies) == FUNCTIONS_MAX:
-            raise too_large("functions", FUNCTIONS_MAX)
-        bodies[function] = _Decoder(module, function, Reader(module.data, start, end)).body()
-        waiting += [operands[0] for name, operands in bodies[function].instructions if name == "call"]
-    return dict(sorted(bodies.items()))
+def decode_body(module: ValidModule, function: int) -> DecodedBody:
+    """Decode a function that is not imported. Raises NotProvable."""
+    return _Decoder(module, function, Reader(module.data, *body_span(module, function))).run()
+
+
+def dispatcher_body(module: ValidModule, table: dict[int, int], signature: FunctionType) -> DecodedBody:
+    """Return a function that does what `call_indirect` does with this table and type. Raises NotProvable."""
+    fitting = {at: one for at, one in table.items() if one != NULL and module.outline.functions[one] == signature}
+    positions = max(fitting, default=-1) + 1
+    if positions > _TABLE_POSITIONS_MAX:
+        raise too_large("elements of a table", _TABLE_POSITIONS_MAX)
+    depths = {function: depth for depth, function in enumerate(dict.fromkeys(fitting.values()))}
+    branches = [depths.get(fitting.get(at, NULL), len(depths)) for at in range(positions + 1)]
+    end = WasmInstruction("end")
+    *arguments, position = (WasmInstruction("local.get", (local,)) for local in range(len(signature.params) + 1))
+    instructions = [WasmInstruction("block", (0,))] * (len(depths) + 1)
+    instructions += [position, WasmInstruction("br_table", tuple(branches))]
+    for function in depths:
+        instructions += [end, *arguments, WasmInstruction("call", (function,)), WasmInstruction("return")]
+    instructions += [end, WasmInstruction("unreachable", (int(Trap.INDIRECT_CALL),)), end]
+    own = FunctionType((*signature.params, "i32"), signature.results)
+    return DecodedBody(own, list(own.params), [FunctionType((), ())], instructions)

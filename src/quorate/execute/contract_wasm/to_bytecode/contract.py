@@ -1,142 +1,199 @@
-"""Makes a contract of one function of a module.
+"""Makes a contract of one function of a module, and chooses what to leave out if the module is too large for one.
 
-A proof names the contract by its address, and whoever checks the proof translates the module again. So the same module
-and function must give the same bytes, in every version: a change of the output invalidates all proofs of modules.
+A proof names the contract by its address, and whoever checks the proof translates the module again. So the same module,
+function and public arguments must give the same bytes, in every version: a change of the output invalidates all proofs
+of modules. The bytes never depend on a hidden argument.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import chain
-from typing import Final
+import heapq
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import chain, count, islice
+from typing import Final, NamedTuple
 
-import msgspec
-
-from quorate.errors import BadContract, NotProvable, UnknownFunction
-from quorate.execute.contract_wasm.to_bytecode.body import DecodedBody, reached_bodies
-from quorate.execute.contract_wasm.to_bytecode.function import function_label, function_lines
-from quorate.execute.contract_wasm.to_bytecode.memory import USES_MEMORY, WORD_BYTES, MemoryPlaces, first_stores
-from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, printable, too_large
-from quorate.execute.contract_wasm.to_bytecode.operands import CODE_BYTES_MAX, MASK, SIGN, TO_SIGNED
+from quorate.errors import NotProvable, ProofTooLong
+from quorate.execute.contract_wasm.to_bytecode import memory
+from quorate.execute.contract_wasm.to_bytecode.entry import ENTRY, find_exported
+from quorate.execute.contract_wasm.to_bytecode.library import FunctionLibrary
+from quorate.execute.contract_wasm.to_bytecode.linking import CYCLES_MAX, code_bytes, link, without_dead_code
+from quorate.execute.contract_wasm.to_bytecode.mark import TRANSLATION_MARK
+from quorate.execute.contract_wasm.to_bytecode.module import ValidModule
+from quorate.execute.contract_wasm.to_bytecode.operands import CODE_BYTES_MAX, LINES_MAX, STOP
+from quorate.execute.contract_wasm.to_bytecode.plain import translate_plain
 from quorate.execute.contract_wasm.to_bytecode.routines import ROUTINES
-from quorate.execute.wasm.sections import FunctionType
-from quorate.language import assembler, binary, decoding
-from quorate.language.opcodes import TABLE, Immediate, Op
+from quorate.execute.contract_wasm.to_bytecode.tracing import NO_CONTEXT, TracedCall
+from quorate.language import reference
+from quorate.language.binary import FUNCTIONS_MAX
+from quorate.language.host import Call
+from quorate.language.opcodes import Trap
+from quorate.language.verify import load
 
-CYCLES_MAX: Final = 1_000_000
-"""More than the longest run that can be proved."""
-NOT_AN_I32: Final = 1
-"""The code of the ABORT that ends a call with an argument outside -2^31 to 2^31 - 1."""
-_LESS_CODE: Final = "build it with optimisation and with less data, or prove a smaller function"
-
-
-def translate(module: bytes, function: str) -> bytes:
-    """The binary of a contract whose only export is `function`. A call of it ends like that call of a fresh instance of
-    the module. Raises NotProvable, UnknownFunction, TooLarge, NotWasm or MalformedModule."""
-    source = ValidModule(module)
-    entry = _exported(source, function)
-    first = _initialisers(source, entry)
-    bodies = reached_bodies(source, [entry, *first])
-    layout = _layout(source, bodies.values())
-    functions = (function_lines(source, layout, index, body) for index, body in bodies.items())
-    lines = _bounded(chain(_entry_lines(source, layout, entry, first), chain.from_iterable(functions)))
-    called = [routine for name, routine in ROUTINES.items() if f"CALL {name}" in lines]
-    if 1 + len(bodies) + len(called) > binary.FUNCTIONS_MAX:
-        raise too_large("functions", binary.FUNCTIONS_MAX)
-    try:
-        draft = assembler.parse("\n".join(_bounded(chain(lines, *called))))
-    except BadContract as error:  # the operands fit, but not with the cells that their conversions need
-        raise NotProvable(error.message, field="module", limit=error.limit, fix=_LESS_CODE) from None
-    return binary.encode(
-        msgspec.structs.replace(
-            draft,
-            exports=(draft.exports[0]._replace(name=function),),
-            max_memory=layout.base + layout.linear_bytes,
-            max_cycles=CYCLES_MAX,
-        )
-    )
+_MARK: Final = (f"PUSH {TRANSLATION_MARK}", "POP")
+_WAY_OUT: Final = "avoid that for these arguments, or build a WASI command and run that with --proof quorum"
+_NO_ROOM: Final = "for which a proof with hidden arguments has no room"
+_LIKELY, _DIRECT, _INDIRECT, _FAILING = range(4)
+"""The ranks in which functions get room. A function that never returns, such as a panic's, is the least likely to run.
+Unless it is known to be likely, a function has at best the rank of its caller."""
+_TRIAL_VALUE: Final = 1
+"""Stands for each hidden argument in the run that shows which functions are likely."""
 
 
-def _is_name(name: str) -> bool:
-    return name.isascii() and binary.NAME.fullmatch(name.encode()) is not None
+class _Selection(NamedTuple):
+    """A contract for any arguments, and its assembly by label. It `is_whole` if nothing was left out for its size."""
+
+    binary: bytes
+    library: FunctionLibrary
+    functions: dict[str, list[str]]
+    is_whole: bool
 
 
-def _exported(source: ValidModule, function: str) -> int:
-    exports = source.outline.exports
-    if source.outline.function_named(function) is None:
-        shown = ", ".join([printable(name) for name, (kind, _) in exports.items() if kind == "func"][:5])
-        message = f"the module does not export {printable(function)!r}"
-        raise UnknownFunction(message, field="function", fix=f"it exports {shown or 'no functions'}")
-    if not _is_name(function):
-        raise NotProvable(
-            f"{printable(function)!r} is not a valid function name for a proof",
-            field="function",
-            limit="a letter or _, then letters, digits, _; 32 in all",
-            fix="export it under another name",
-        )
-    return exports[function][1]
+def _callees(lines: list[str]) -> list[str]:
+    return [line.removeprefix("CALL ") for line in lines if line.startswith("CALL ")]
 
 
-def _initialisers(source: ValidModule, entry: int) -> list[int]:
-    """What runs before the call, as in a job: the start function, then a reactor's `_initialize`."""
-    first = [] if source.start is None else [source.start]
-    if source.outline.function_named("_initialize") == FunctionType((), ()):
-        first += {source.outline.exports["_initialize"][1]} - {entry}
-    return first
+def _choose_functions(
+    library: FunctionLibrary, free_bytes: int, likely: Collection[str]
+) -> tuple[dict[str, list[str]], bool]:
+    """Return the functions that get room, by label, and whether they are all that the entry can reach."""
+    chosen: dict[str, list[str]] = {}
+    order = count()
+    waiting = [(_LIKELY, next(order), ENTRY)]
+    done = set()
+    is_whole = True
+    while waiting and library.work < LINES_MAX // 2 and len(chosen) < FUNCTIONS_MAX:
+        rank, _, label = heapq.heappop(waiting)
+        lines = library.lines(label)
+        if lines is None or label in done:
+            continue
+        if _LIKELY < rank < _FAILING and "RET" not in lines:
+            heapq.heappush(waiting, (_FAILING, next(order), label))
+            continue
+        done.add(label)
+        callees = _callees(lines)
+        size_bytes = sum(map(code_bytes, lines)) + len(callees)  # a call that becomes a stop takes one more byte
+        if size_bytes > free_bytes:
+            is_whole = False
+            continue
+        free_bytes -= size_bytes
+        chosen[label] = lines
+        rank = max(rank, _INDIRECT if label.startswith("t") else _DIRECT)
+        for callee in dict.fromkeys(callees):
+            heapq.heappush(waiting, (_LIKELY if callee in likely or callee in ROUTINES else rank, next(order), callee))
+    return chosen, is_whole and not waiting
 
 
-def _layout(source: ValidModule, bodies: Iterable[DecodedBody]) -> MemoryPlaces:
-    instructions = [instruction for body in bodies for instruction in body.instructions]
-    written = sorted({operands[0] for name, operands in instructions if name == "global.set"})
-    layout = MemoryPlaces(
-        {index: WORD_BYTES * place for place, index in enumerate(written)},
-        source.memory_bytes if any(name in USES_MEMORY for name, _ in instructions) else 0,
-    )
-    if layout.base + layout.linear_bytes > binary.MEMORY_MAX:
-        raise too_large("bytes of memory", binary.MEMORY_MAX, "link it with less memory, such as -z stack-size=65536")
-    return layout
-
-
-def _parameter_names(source: ValidModule, entry: int, count: int) -> list[str]:
-    known = source.local_names(entry)
-    names = [known[place] if _is_name(known.get(place, "")) else f"p{place}" for place in range(count)]
-    return names if len(set(names)) == count else [f"p{place}" for place in range(count)]
-
-
-def _entry_lines(source: ValidModule, layout: MemoryPlaces, entry: int, first: list[int]) -> Iterator[str]:
-    """The exported function. An argument that is no i32 is not wrapped: the statement would show one number, and the
-    module would have seen another."""
-    parameters, results = map(len, source.outline.functions[entry])
-    if parameters > binary.PARAMETERS_MAX:
-        raise too_large("parameters", binary.PARAMETERS_MAX, "export a function with fewer parameters")
-    listed = ", ".join(f"{name}: int" for name in _parameter_names(source, entry, parameters))
-    yield f".func entry({listed}) -> {results} locals {max(parameters, results - 1)}"
-    for place in range(parameters):
-        yield from (f"LOAD local {place}", f"PUSH {-SIGN}", "LT", "JNZ outside")
-        yield from (f"LOAD local {place}", f"PUSH {SIGN}", "GTE", "JNZ outside")
-    yield from first_stores(source, layout)
-    yield from (f"CALL {function_label(function)}" for function in first)
-    for place in range(parameters):
-        yield from (f"LOAD local {place}", f"PUSH {MASK}", "AND")
-    yield f"CALL {function_label(entry)}"
-    yield from (f"STORE local {place}" for place in reversed(range(results - 1)))
-    yield from TO_SIGNED if results else ()
-    for place in range(results - 1):
-        yield from (f"LOAD local {place}", *TO_SIGNED)
-    yield "RET"
-    if parameters:
-        yield from ("outside:", f"PUSH {NOT_AN_I32}", "ABORT")
-
-
-def _bounded(lines: Iterable[str]) -> list[str]:
-    """The lines, if their code fits a contract. It stops at the first that does not."""
-    kept, size_bytes = [], 0
+def _stop_other_calls(library: FunctionLibrary, chosen: dict[str, list[str]], lines: list[str]) -> Iterator[str]:
+    """Yield the lines of a function, with a stop for each call of a function that is not `chosen`."""
     for line in lines:
-        word, _, operand = line.partition(" ")
-        if word in Op.__members__:
-            op = Op[word]
-            size_bytes += len(decoding.encode(op, int(operand) if TABLE[op].immediate is Immediate.CELL else 0))
-        if size_bytes > CODE_BYTES_MAX:
-            raise too_large("bytes of code and data", CODE_BYTES_MAX, _LESS_CODE)
-        kept.append(line)
-    return kept
+        label = line.removeprefix("CALL ")
+        if label == line or label in chosen:
+            yield line
+        else:
+            yield STOP + library.missing.get(label, f"a call of {library.name_of(label) or label} ({_NO_ROOM})")
+
+
+class ModuleTranslation:
+    """The contract for one exported function. A call of it ends like that call of a fresh instance of the module, or
+    never. Raises NotProvable, UnknownFunction, TooLarge, NotWasm or MalformedModule.
+
+    Attributes:
+        binary: The contract for any arguments. Unless it `is_whole`, a proof is about that of `for_statement` instead.
+        is_whole: Whether `binary` has all that the function can reach.
+    """
+
+    def __init__(self, module: bytes, function: str) -> None:
+        self._export = find_exported(ValidModule(module), function)
+        self._selection: _Selection | None = None
+        binary = translate_plain(self._export)
+        if binary is None:
+            self._selection = self._select(likely=())
+            binary = self._selection.binary
+        self.binary = binary
+        self.is_whole = self._selection is None or self._selection.is_whole
+
+    def for_statement(self, shown: Sequence[int | None]) -> bytes:
+        """Return the contract for a statement with these arguments, where None stands for a hidden one.
+
+        Raises NotProvable or ProofTooLong.
+        """
+        if self.is_whole:
+            return self.binary
+        if None in shown:
+            return self._select_by_trial(shown).binary
+        return self.narrow([value for value in shown if value is not None])
+
+    def for_run(self, arguments: Sequence[int], shown: Sequence[int | None]) -> bytes:
+        """Return what `for_statement` does, after a run with all `arguments`.
+
+        Raises NotProvable if that run meets a stop, or a limit that WebAssembly does not have. Raises ProofTooLong.
+        """
+        if self._selection is None:
+            name = self._export.name
+            end = reference.run(load(self.binary), Call(name, tuple(arguments)), None, NO_CONTEXT)
+            if end.trap in (Trap.CALL_DEPTH, Trap.STACK_OVERFLOW):
+                _require_no_stop(f"a call that is nested too deeply in {name}")
+            return self.binary
+        if not self.is_whole and None not in shown:
+            return self.narrow(arguments)
+        selection = self._selection if self.is_whole else self._select_by_trial(shown)
+        _require_no_stop(TracedCall(selection.library, selection.functions.get, arguments).stop)
+        return selection.binary
+
+    def _trace(self, arguments: Sequence[int], *, grows: bool = False) -> tuple[FunctionLibrary, TracedCall]:
+        library = FunctionLibrary(self._export, grows=grows)
+        run = TracedCall(library, library.lines, arguments)
+        if run.stop and library.needs_growth:
+            return self._trace(arguments, grows=True)
+        return library, run
+
+    def _select_by_trial(self, shown: Sequence[int | None]) -> _Selection:
+        _, trial = self._trace([_TRIAL_VALUE if value is None else value for value in shown])
+        return self._select(likely=trial.executed_functions())
+
+    def _select(self, likely: Collection[str], *, grows: bool = False) -> _Selection:
+        """Return a contract with all data and with as many whole functions as fit, the `likely` ones first."""
+        library = FunctionLibrary(self._export, grows=grows)
+        words = islice(memory.used_words(library.image), CODE_BYTES_MAX)
+        stores = list(memory.first_stores(library.image, words))
+        free_bytes = CODE_BYTES_MAX - sum(map(code_bytes, (*_MARK, *stores)))
+        chosen, is_whole = _choose_functions(library, free_bytes, likely)
+        if library.needs_growth:  # the checks for it cost rows, so they are left out if possible
+            return self._select(likely, grows=True)
+        if not chosen:
+            stores = []
+            header = (library.lines(ENTRY) or [])[0]
+            chosen = {ENTRY: [header, f"{STOP}the module's data ({_NO_ROOM})"]}
+        functions = {
+            label: list(without_dead_code(_stop_other_calls(library, chosen, lines))) for label, lines in chosen.items()
+        }
+        return _Selection(self._link(library, stores, functions.values()), library, functions, is_whole)
+
+    def _link(self, library: FunctionLibrary, setup: Iterable[str], functions: Iterable[Iterable[str]]) -> bytes:
+        """Link the functions, of which the entry is the first, and let it begin with the lines `setup`."""
+        lines = chain.from_iterable(functions)
+        return link(chain([next(lines)], _MARK, setup, lines), self._export.name, library.layout.total_bytes)
+
+    def narrow(self, arguments: Sequence[int]) -> bytes:
+        """Return a contract with only the code and data that the run with these public `arguments` uses.
+
+        Raises NotProvable or ProofTooLong.
+        """
+        library, run = self._trace(arguments)
+        _require_no_stop(run.stop)
+        if run.is_endless:
+            fix = "prove a shorter run, or build a WASI command and run that with --proof quorum"
+            raise ProofTooLong("the run is too long to prove", field="rows", limit=f"{CYCLES_MAX:,} cycles", fix=fix)
+        # With other arguments, a run could read data that is left out, and would find zeros.
+        setup = []
+        for place, value in enumerate(arguments):
+            setup += [f"LOAD local {place}", f"PUSH {value}", "EQ", f"JNZ same{place}"]
+            setup += [f"{STOP}another argument", f"same{place}:"]
+        words = sorted(at for at in run.words if at >= 0 and any(library.image[at : at + memory.WORD_BYTES]))
+        setup += memory.first_stores(library.image, words)
+        return self._link(library, setup, map(without_dead_code, run.executed_functions().values()))
+
+
+def _require_no_stop(stop: str | None) -> None:
+    if stop is not None:
+        raise NotProvable(f"the run is not provable, because it reaches {stop}", field="module", fix=_WAY_OUT)

@@ -8,13 +8,26 @@ from typing import Final
 from quorate.execute.contract_wasm.to_bytecode import memory
 from quorate.execute.contract_wasm.to_bytecode.arithmetic import ARITHMETIC
 from quorate.execute.contract_wasm.to_bytecode.body import LOCAL_USES, OPENERS, DecodedBody
-from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, too_large
-from quorate.execute.contract_wasm.to_bytecode.operands import GrowingCode
+from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, printable, too_large
+from quorate.execute.contract_wasm.to_bytecode.operands import STOP, GrowingCode
 from quorate.execute.contract_wasm.to_bytecode.slot_allocation import slots_of
+from quorate.execute.contract_wasm.to_bytecode.wide_arithmetic import WIDE_ARITHMETIC
+from quorate.execute.wasm.sections import FunctionType
+from quorate.language.binary import RESULTS_MAX
 from quorate.language.opcodes import LOCALS_MAX
 
 UNREACHABLE: Final = 0
 """The code of the ABORT that stands for `unreachable`."""
+ROOM_CELLS: Final = 768
+"""How many cells the frames of calling functions may take together. Each function gets the rest as a further argument.
+
+The machine's own limits end a run with a trap, which could be proved although WebAssembly has no such trap. So the run
+must stop earlier. The other 256 cells and 5 frames are for the entry, the innermost function and two routines.
+"""
+_FRAME_CELLS_MIN: Final = 13
+_FRAME_CELLS_MAX: Final = 192
+_CONTROL: Final = ("else", "end", "br", "br_if", "br_table", "return", "unreachable", "call", "call_indirect")
+_METHODS: Final = frozenset((*_CONTROL, "drop", "select", "global.get", "global.set", "data.drop"))
 
 
 @dataclass
@@ -23,25 +36,32 @@ class _Block:
 
     label: str
     height: int
-    parameters: int
-    results: int
+    parameters: tuple[str, ...]
+    results: tuple[str, ...]
     loops: bool = False
     otherwise: str | None = None
     targeted: bool = False
 
     @property
-    def carried(self) -> int:
+    def carried(self) -> tuple[str, ...]:
         return self.parameters if self.loops else self.results
 
 
 class _Translation:
     """The loader refuses code that nothing leads to, so none is written while `alive` is False."""
 
-    def __init__(self, module: ValidModule, layout: memory.MemoryPlaces, body: DecodedBody) -> None:
+    def __init__(self, module: ValidModule, layout: memory.MemoryPlaces, body: DecodedBody, counts_room: bool) -> None:
         self.module, self.layout, self.body = module, layout, body
         self.slots = slots_of(body)
-        self.code = GrowingCode(max(self.slots.values(), default=-1) + 1)
-        self.blocks = [_Block(self.code.label(), 0, 0, len(body.signature.results))]
+        self.parameters = len(body.signature.params)
+        self.push_room: tuple[str, ...] = ()
+        if counts_room:
+            self.slots = {local: slot + (slot >= self.parameters) for local, slot in self.slots.items()}
+            self.push_room = (f"LOAD local {self.parameters}",)
+            self.parameters += 1
+        self.code = GrowingCode(max(self.parameters, max(self.slots.values(), default=-1) + 1))
+        self.blocks = [_Block(self.code.label(), 0, (), body.signature.results)]
+        self.calls = False
         self.alive = True
 
     def run(self) -> GrowingCode:
@@ -56,23 +76,47 @@ class _Translation:
         return self.code
 
     def _instruction(self, name: str, operands: tuple[int, ...]) -> None:
-        if name in ARITHMETIC:
+        if name in LOCAL_USES:
+            self._local(name, operands[0])
+        elif name in ("i32.const", "i64.const"):
+            self.code.push_constant(operands[0], wide=name == "i64.const")
+        elif name in ARITHMETIC:
             ARITHMETIC[name](self.code)
+        elif name in WIDE_ARITHMETIC:
+            WIDE_ARITHMETIC[name](self.code)
+        elif name in memory.USES_MEMORY:
+            self._memory(name, operands)
+        elif name in OPENERS:
+            self._open(name, self.body.block_types[operands[0]])
+        elif name in _METHODS:
+            getattr(self, "_" + name.replace(".", "_"))(*operands)
+        elif name != "nop":
+            self._stop(name)
+
+    def _stop(self, what: str) -> None:
+        self.code.emit(STOP + what)
+        self.alive = False
+
+    def _memory(self, name: str, operands: tuple[int, ...]) -> None:
+        if self.module.imported_memory:
+            self._stop(f"{name} of the import {printable(self.module.imported_memory)}")
         elif name in memory.ACCESSES:
             memory.access(self.code, self.layout, name, operands[1])
-        elif name in memory.USES_MEMORY:
-            memory.whole_memory(self.code, self.layout, name)
-        elif name in LOCAL_USES:
-            self._local(name, operands[0])
-        elif name in OPENERS:
-            self._open(name, *operands)
-        elif name.endswith(".const"):
-            self.code.push_constant(operands[0], wide=name == "i64.const")
-        elif name != "nop":
-            getattr(self, "_" + name.replace(".", "_"))(*operands)
+        elif name == "memory.size":
+            memory.size(self.code, self.layout)
+        elif name != "memory.grow":
+            memory.bulk(self.code, self.layout, name, operands[0])
+        elif self.layout.grows:
+            memory.grow(self.code, self.layout)
+        else:
+            self._stop(name)
+
+    def _data_drop(self, segment: int) -> None:
+        if segment in self.layout.segments:
+            self.code.emit(f"PUSH {self.layout.segments[segment]}", "PUSH 0", "STORE i64")
 
     def _local(self, name: str, local: int) -> None:
-        code, slot, wide = self.code, self.slots[local], local in self.body.wide_locals
+        code, slot, wide = self.code, self.slots[local], self.body.local_types[local] != "i32"
         if name == "local.get":
             code.emit(f"LOAD local {slot}")
             code.push(wide=wide)
@@ -86,22 +130,36 @@ class _Translation:
             code.push(value.low, value.high, wide=wide)
 
     def _global_get(self, index: int) -> None:
-        if index in self.layout.globals:
-            self.code.emit(f"PUSH {self.layout.globals[index]}", "LOAD u32")
-            self.code.push()
+        kind, _, value = self.module.globals[index]
+        if value is None:
+            self._stop(f"global.get of a global ({kind}) without a constant integer")
+        elif index in self.layout.globals:
+            self.code.emit(f"PUSH {self.layout.globals[index]}", f"LOAD {_mode_of(kind)}")
+            self.code.push(wide=kind == "i64")
         else:
-            self.code.push_constant(int(self.module.globals[index]))
+            self.code.push_constant(value, wide=kind == "i64")
 
     def _global_set(self, index: int) -> None:
+        kind, _, value = self.module.globals[index]
+        if value is None:
+            self._stop(f"global.set of a global ({kind}) without a constant integer")
+            return
         self.code.take(1)
-        self.code.emit(f"PUSH {self.layout.globals[index]}", "SWAP", "STORE u32")
+        self.code.emit(f"PUSH {self.layout.globals[index]}", "SWAP", f"STORE {_mode_of(kind)}")
 
     def _call(self, function: int) -> None:
-        parameters, results = map(len, self.module.outline.functions[function])
-        self.code.settle(parameters)
-        self.code.take(parameters)
-        self.code.emit(f"CALL {function_label(function)}")
-        self.code.arrive(results)
+        self._invoke(function_label(function), self.module.outline.functions[function])
+
+    def _call_indirect(self, kind: int, table: int) -> None:
+        parameters, results = self.module.types[kind]
+        self._invoke(f"t{table}_{kind}", FunctionType((*parameters, "i32"), results))
+
+    def _invoke(self, label: str, signature: FunctionType) -> None:
+        self.code.settle(len(signature.params))
+        self.code.take(len(signature.params))
+        self.code.emit(*self.push_room, f"CALL {label}")
+        self.code.arrive(signature.results)
+        self.calls = True
 
     def _drop(self) -> None:
         self.code.take(1)
@@ -114,22 +172,25 @@ class _Translation:
         code.emit("SWAP", f"{first_stays}:", "POP")
         code.push(min(first.low, second.low), max(first.high, second.high), wide=first.wide)
 
-    def _unreachable(self) -> None:
-        self.code.emit(f"PUSH {UNREACHABLE}", "ABORT")
+    def _unreachable(self, abort_code: int = UNREACHABLE) -> None:
+        self.code.emit(f"PUSH {abort_code}", "ABORT")
         self.alive = False
 
-    def _open(self, name: str, parameters: int, results: int) -> None:
+    def _open(self, name: str, signature: FunctionType) -> None:
         code, otherwise = self.code, None
+        parameters, results = signature
         if name == "if":
             otherwise = code.label()
             code.jump_if(code.take(1)[0], otherwise, holds=False)
-        code.settle(parameters)
-        code.take(parameters)
+        code.settle(len(parameters))
+        code.take(len(parameters))
         block = _Block(code.label(), len(code.stack), parameters, results, name == "loop", otherwise)
         self.blocks.append(block)
         if block.loops:
             code.emit(f"{block.label}:")
         code.arrive(parameters)
+        if name == "try_table":
+            self._stop(name)
 
     def _else(self) -> None:
         block = self.blocks[-1]
@@ -143,7 +204,7 @@ class _Translation:
     def _end(self) -> None:
         code, block = self.code, self.blocks.pop()
         if self.alive:
-            code.settle(block.results)
+            code.settle(len(block.results))
         del code.stack[block.height :]
         for label in (block.otherwise, block.label if block.targeted and not block.loops else None):
             if label:
@@ -155,14 +216,14 @@ class _Translation:
     def _target(self, depth: int) -> tuple[_Block, int]:
         """The block that a branch goes to, and how many cells lie between it and the values that the branch carries."""
         block = self.blocks[-1 - depth]
-        self.code.settle(block.carried)
+        self.code.settle(len(block.carried))
         block.targeted = True
-        return block, len(self.code.stack) - block.carried - block.height
+        return block, len(self.code.stack) - len(block.carried) - block.height
 
     def _br(self, depth: int) -> None:
         block, surplus = self._target(depth)
         if surplus:
-            loads = self.code.spill(block.carried)
+            loads = self.code.spill(len(block.carried))
             self.code.emit(*["POP"] * surplus, *loads)
         self.code.emit(f"JMP {block.label}")
         self.alive = False
@@ -183,7 +244,7 @@ class _Translation:
         else:
             code.jump_if(condition, block.label, holds=True)
         # The branch has seen these values as they are, so a later conversion must come behind it.
-        code.take(block.carried)
+        code.take(len(block.carried))
         code.arrive(block.carried)
 
     def _br_table(self, *depths: int) -> None:
@@ -206,14 +267,34 @@ class _Translation:
         search(0, len(runs))
 
 
+def _mode_of(kind: str) -> str:
+    return "i64" if kind == "i64" else "u32"
+
+
 def function_label(function: int) -> str:
     return f"f{function}"
 
 
-def function_lines(module: ValidModule, layout: memory.MemoryPlaces, function: int, body: DecodedBody) -> list[str]:
-    """The assembly of a function. Raises NotProvable if it does not fit a frame."""
-    code = _Translation(module, layout, body).run()
+def function_lines(
+    module: ValidModule, layout: memory.MemoryPlaces, label: str, body: DecodedBody, *, counts_room: bool
+) -> list[str]:
+    """Return the assembly of a function. Raises NotProvable if it does not fit a frame.
+
+    With `counts_room`, it takes and passes on the argument that `ROOM_CELLS` describes.
+    """
+    results = len(body.signature.results)
+    if results > RESULTS_MAX:
+        raise too_large("results of a function", RESULTS_MAX)
+    translation = _Translation(module, layout, body, counts_room)
+    code = translation.run()
     if code.slots > LOCALS_MAX:
-        raise too_large(f"locals in {module.name_of(function)}", LOCALS_MAX)
-    parameters, results = map(len, body.signature)
-    return [f".func {function_label(function)}/{parameters} -> {results} locals {code.slots}", *code.lines()]
+        raise too_large("locals in one function", LOCALS_MAX)
+    lines = [f".func {label}/{translation.parameters} -> {results} locals {code.slots}"]
+    frame_cells = code.slots + code.highest
+    if counts_room and frame_cells > _FRAME_CELLS_MAX:
+        raise too_large("locals and operands in one function", _FRAME_CELLS_MAX)
+    if counts_room and translation.calls:
+        lines += [*translation.push_room, f"PUSH {max(frame_cells, _FRAME_CELLS_MIN)}", "SUB"]
+        lines += ["DUP", f"STORE local {translation.parameters - 1}", "PUSH 0", "GTE", "JNZ has_room"]
+        lines += [f"{STOP}a call that is nested too deeply", "has_room:"]
+    return lines + code.lines()

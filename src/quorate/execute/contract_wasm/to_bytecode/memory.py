@@ -2,78 +2,194 @@
 
 The globals that change lie at the bottom of the contract's memory, and the linear memory follows them up to the very
 end. An address is unsigned, so no access reaches the globals, and the machine's own check traps where WebAssembly does.
+Only a memory that can grow, or that does not fit a contract, needs further checks.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
-from quorate.execute.contract_wasm.to_bytecode.module import PAGE_BYTES, ValidModule
-from quorate.execute.contract_wasm.to_bytecode.operands import MASK, GrowingCode
+from quorate.execute.contract_wasm.to_bytecode.module import PAGE_BYTES, ValidModule, too_large
+from quorate.execute.contract_wasm.to_bytecode.operands import MASK, STOP, GrowingCode
+from quorate.execute.contract_wasm.to_bytecode.routines import PAGES_ADDRESS, WIDTHS
+from quorate.language.binary import MEMORY_MAX
+from quorate.model.units import MIB
 
 WORD_BYTES: Final = 8
 _BITS: Final = {
-    **{f"i32.load{bits}_{sign}": bits for bits in (8, 16) for sign in "su"},
-    **{f"i32.store{bits}": bits for bits in (8, 16)},
+    **{f"{kind}.load{bits}_{sign}": bits for kind in ("i32", "i64") for bits in (8, 16, 32) for sign in "su"},
+    **{f"{kind}.store{bits}": bits for kind in ("i32", "i64") for bits in (8, 16, 32)},
     **{f"i{bits}.{verb}": bits for bits in (32, 64) for verb in ("load", "store")},
 }
 ACCESSES: Final = frozenset(_BITS)
-USES_MEMORY: Final = ACCESSES | {"memory.size", "memory.copy", "memory.fill"}
+USES_MEMORY: Final = ACCESSES | {"memory.size", "memory.copy", "memory.fill", "memory.grow", "memory.init"}
+_SIZES_BYTES: Final = 40
+"""The room for the current size of a memory that can grow, in the forms that `WIDTHS` describes."""
+_UPPER_PART_BYTES: Final = 12 * MIB
+"""How much is kept of a memory that does not fit. Such a memory usually begins with a stack that is mostly unused."""
+_TRAP: Final = ("PUSH -1", "LOAD u8", "POP")
 _NOT_ZERO: Final = re.compile(rb"[^\0]")
 
 
 class MemoryPlaces(NamedTuple):
-    """`globals` has the address of each global that is written. `linear_bytes` is 0 if no code uses the memory."""
+    """Where the state of a module lies in the memory of its contract.
 
-    globals: dict[int, int]
+    Attributes:
+        globals: The address of each global that can change.
+        base: The address at which the linear memory begins.
+        linear_bytes: The first size of the linear memory.
+        origin: The linear address that lies at `base`. Anything below it is left out.
+        pages_max: The module's limit for `memory.grow`, or None if that instruction is not translated.
+        segments: The address of each passive data segment. Its length comes first, in one word.
+    """
+
+    globals: Mapping[int, int]
+    base: int
     linear_bytes: int
+    origin: int = 0
+    pages_max: int | None = None
+    segments: Mapping[int, int] = {}
 
     @property
-    def base(self) -> int:
-        return WORD_BYTES * len(self.globals)
+    def shift(self) -> int:
+        """What to add to a linear address."""
+        return self.base - self.origin
+
+    @property
+    def grows(self) -> bool:
+        return self.pages_max is not None
+
+    @property
+    def total_bytes(self) -> int:
+        """The size of the contract's memory."""
+        if self.pages_max is None:
+            return self.shift + self.linear_bytes
+        return self.shift + PAGE_BYTES * min(self.pages_max, (MEMORY_MAX - self.shift) // PAGE_BYTES)
+
+
+def place_state(module: ValidModule, *, grows: bool) -> MemoryPlaces:
+    """Find places for all mutable globals, passive data and linear memory of a module. Raises NotProvable."""
+    mutable = [index for index, one in enumerate(module.globals) if one.is_mutable and one.value is not None]
+    places = {index: _SIZES_BYTES + WORD_BYTES * place for place, index in enumerate(mutable)}
+    base = _SIZES_BYTES + WORD_BYTES * len(places)
+    segments = {}
+    for index, (address, content) in enumerate(module.segments()):
+        if address is None:
+            segments[index] = base
+            base += WORD_BYTES + len(content) + -len(content) % WORD_BYTES
+    if base > MEMORY_MAX - _UPPER_PART_BYTES:
+        raise too_large("bytes of globals and passive data", MEMORY_MAX - _UPPER_PART_BYTES)
+    origin = 0 if base + module.memory_bytes <= MEMORY_MAX else module.memory_bytes - _UPPER_PART_BYTES
+    return MemoryPlaces(places, base, module.memory_bytes, origin, module.memory_pages_max if grows else None, segments)
+
+
+def _require_kept(code: GrowingCode, layout: MemoryPlaces, name: str, push_address: str) -> None:
+    """Stop the run if an address is in the part of the linear memory that is left out."""
+    if layout.origin:
+        code.unless((push_address, f"PUSH {layout.base}", "GTE"), f"{STOP}{name} below the last 12 MiB of the memory")
 
 
 def access(code: GrowingCode, layout: MemoryPlaces, name: str, offset: int) -> None:
+    """Translate a load or a store."""
     bits, stores = _BITS[name], "store" in name
     address = code.take(2 if stores else 1)[0]
     address.unsigned()
-    address.add(layout.base + offset)
+    address.add(layout.shift + offset)
+    # The checks come here and not where the address was computed, because the stored value may grow the memory.
+    push_address = "OVER" if stores else "DUP"
+    if address.low < layout.base:
+        _require_kept(code, layout, name, push_address)
+    width = bits // 8
+    if layout.grows and address.high + width > layout.shift + layout.linear_bytes:
+        spoil_address = ("SWAP", "NOT", "SWAP") if stores else ("NOT",)
+        code.unless((push_address, f"PUSH {4 * width}", "LOAD u32", "LTE"), *spoil_address)
     code.emit(f"{'STORE' if stores else 'LOAD'} {'i64' if bits == 64 else f'u{bits}'}")
     if not stores:
         value = code.push(0, (1 << bits) - 1, wide=bits == 64)
         if name.endswith("_s"):
             value.signed(bits)
+        value.wide = name.startswith("i64")
 
 
-def whole_memory(code: GrowingCode, layout: MemoryPlaces, name: str) -> None:
-    """`memory.size`, `memory.copy` or `memory.fill`."""
-    if name == "memory.size":
+def size(code: GrowingCode, layout: MemoryPlaces) -> None:
+    """Translate `memory.size`."""
+    if layout.grows:
+        code.emit(f"PUSH {PAGES_ADDRESS}", "LOAD u32")
+        code.push()
+    else:
         code.push_constant(layout.linear_bytes // PAGE_BYTES)
-        return
+
+
+def grow(code: GrowingCode, layout: MemoryPlaces) -> None:
+    """Translate `memory.grow`. The new pages are zero, because every earlier store to them has trapped."""
+    code.take(1)[0].unsigned()
+    code.emit(f"PUSH {layout.pages_max}", f"PUSH {(layout.total_bytes - layout.shift) // PAGE_BYTES}", "CALL grow")
+    code.push()
+
+
+def bulk(code: GrowingCode, layout: MemoryPlaces, name: str, segment: int) -> None:
+    """Translate `memory.copy`, `memory.fill`, or `memory.init` from the data segment with the index `segment`."""
     code.settle(3)
     target, source, _ = code.take(3)
-    target.add(layout.base)
+    target.add(layout.shift)
     if name == "memory.copy":
-        source.add(layout.base)
-    else:
+        source.add(layout.shift)
+    elif name == "memory.fill":
         source.keep_bits(0xFF)
-    code.emit(f"CALL {name.removeprefix('memory.')}")
+    if layout.origin or name == "memory.init":
+        push_target, push_source, push_length = code.spill(3)
+        _require_kept(code, layout, name, push_target)
+        if name == "memory.copy":
+            _require_kept(code, layout, name, push_source)
+        code.emit(push_target, push_source)
+        if name == "memory.init":
+            place = layout.segments.get(segment)
+            available = ("PUSH 0",) if place is None else (f"PUSH {place}", "LOAD u32")  # an active segment is dropped
+            code.unless(("DUP", push_length, "ADD", *available, "LTE"), *_TRAP)
+            code.emit(f"PUSH {(place or 0) + WORD_BYTES}", "ADD")
+        code.emit(push_length)
+    routine = "fill" if name == "memory.fill" else "copy"
+    code.emit(f"CALL {routine}_growing" if layout.grows else f"CALL {routine}")
 
 
-def first_stores(module: ValidModule, layout: MemoryPlaces) -> Iterator[str]:
-    """Code that writes the globals and the data. A contract's own data lies at address 0, and compilers put theirs far
-    above. Words of zero cost nothing."""
-    image = bytearray(layout.base + layout.linear_bytes)
+def first_image(module: ValidModule, layout: MemoryPlaces) -> bytearray:
+    """Return what the contract's memory must hold before the module's code runs."""
+    image = bytearray(layout.shift + layout.linear_bytes)
+
+    def write(address: int, content: bytes) -> None:
+        image[address : address + len(content)] = content
+
+    if layout.grows:
+        write(PAGES_ADDRESS, (layout.linear_bytes // PAGE_BYTES).to_bytes(4, "little"))
+        for width in WIDTHS:
+            write(4 * width, (len(image) - width).to_bytes(4, "little"))
     for index, at in layout.globals.items():
-        image[at : at + 4] = (int(module.globals[index]) & MASK).to_bytes(4, "little")
-    for address, content in module.segments():
-        if layout.linear_bytes:
-            image[layout.base + address : layout.base + address + len(content)] = content
+        kind, _, value = module.globals[index]
+        assert value is not None
+        write(at, (value if kind == "i64" else value & MASK).to_bytes(WORD_BYTES, "little", signed=True))
+    for index, (address, content) in enumerate(module.segments()):
+        if index in layout.segments:
+            write(layout.segments[index], len(content).to_bytes(WORD_BYTES, "little") + content)
+        elif address is not None and layout.linear_bytes:
+            left_out = max(0, layout.origin - address)
+            write(layout.shift + address + left_out, content[left_out:])
+    return image
+
+
+def used_words(image: bytearray) -> Iterator[int]:
+    """Yield the address of each word that is not zero."""
     at = 0
     while found := _NOT_ZERO.search(image, at):
         at = found.start() - found.start() % WORD_BYTES
+        yield at
+        at += WORD_BYTES
+
+
+def first_stores(image: bytearray, words: Iterable[int]) -> Iterator[str]:
+    """Yield code that writes the `words` of `image`. A contract's own data lies at address 0, and compilers put theirs
+    far above."""
+    for at in words:
         yield from (f"PUSH {at}", f"PUSH {int.from_bytes(image[at : at + WORD_BYTES], 'little', signed=True)}")
         yield "STORE i64"
-        at += WORD_BYTES

@@ -1,11 +1,11 @@
-"""Validates a module, and reads what the translation needs beyond its outline: globals, data and names."""
+"""Validates a module, and reads what the translation needs beyond its outline: globals, data, tables and names."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
-from typing import Final
+from typing import Final, NamedTuple, cast
 
 from quorate.errors import MalformedModule, NotProvable, TooLarge
 from quorate.execute.wasm import sections
@@ -13,17 +13,27 @@ from quorate.execute.wasm.sections import VALUE_TYPES, FunctionType, Reader
 from quorate.execute.wasm.wasmtime_engine import validate_alone
 from quorate.model.units import KIB, MIB
 
-MODULE_BYTES_MAX: Final = 4 * MIB
+MODULE_BYTES_MAX: Final = 32 * MIB
 SECTIONS_MAX: Final = 1_000
 PAGE_BYTES: Final = 64 * KIB
-WAY_OUT: Final = "use only i32, or build a WASI command and run that with --proof quorum"
-_GLOBAL: Final = 6
+_GLOBAL, _ELEMENT = 6, 9
+_PAGES_MAX: Final = 65_536
 _FUNCTION_NAMES, _LOCAL_NAMES = 1, 2
-_END, _I32_CONST = 0x0B, 0x41
-_LEB_OPERAND: Final = frozenset({0x23, 0x41, 0x42, 0xD0, 0xD2})
+_END, _GLOBAL_GET, _REF_NULL, _REF_FUNC = 0x0B, 0x23, 0xD0, 0xD2
+_INTEGER_CONSTANTS: Final = (0x41, 0x42)
+NULL: Final = -1
+"""Stands for the null reference where a function index is expected."""
 _FIXED_OPERAND: Final = {0x43: 4, 0x44: 8}
 _VECTOR: Final = 0xFD
-_PASSIVE, _WITH_MEMORY = 1, 2
+_PASSIVE, _WITH_INDEX, _WITH_EXPRESSIONS = 1, 2, 4
+
+
+class ModuleGlobal(NamedTuple):
+    """A global. Its first `value` is None unless it is a constant integer."""
+
+    kind: str
+    is_mutable: bool
+    value: int | None
 
 
 def signed_number(reader: Reader) -> int:
@@ -40,14 +50,21 @@ def printable(name: str) -> str:
 
 
 def _constant(reader: Reader) -> int | None:
-    """Reads a constant expression. Its value if it is a single `i32.const`."""
+    """Read a constant expression. Return its value if it is a single integer, function index or null reference."""
     values: list[int | None] = []
     while (code := reader.byte()) != _END:
-        number = signed_number(reader) if code in _LEB_OPERAND else None
-        if code == _VECTOR:
+        value = None
+        if code in _INTEGER_CONSTANTS:
+            value = signed_number(reader)
+        elif code == _REF_FUNC:
+            value = reader.number()
+        elif code == _REF_NULL:
+            reader.wide_number()
+            value = NULL
+        elif code in (_GLOBAL_GET, _VECTOR):
             reader.number()
         reader.skip(16 if code == _VECTOR else _FIXED_OPERAND.get(code, 0))
-        values.append(number if code == _I32_CONST else None)
+        values.append(value)
     return values[0] if len(values) == 1 else None
 
 
@@ -108,29 +125,62 @@ class ValidModule:
         return next((f"{item.module}.{item.name}" for item in self.outline.imports if item.kind == "memory"), None)
 
     @cached_property
-    def globals(self) -> list[int | str]:
-        """For each global its first value, or the words for why it cannot be used."""
-        imported = (item for item in self.outline.imports if item.kind == "global")
-        found: list[int | str] = [f"the import {printable(f'{item.module}.{item.name}')}" for item in imported]
+    def memory_pages_max(self) -> int:
+        for reader in self._items(sections.MEMORY):
+            has_maximum = reader.byte() & 1
+            reader.number()
+            if has_maximum:
+                return reader.number()
+        return _PAGES_MAX
+
+    @cached_property
+    def globals(self) -> list[ModuleGlobal]:
+        found = [ModuleGlobal("import", False, None) for item in self.outline.imports if item.kind == "global"]
         for reader in self._items(_GLOBAL):
             kind = VALUE_TYPES.get(reader.byte())
             if kind is None:
                 raise MalformedModule("the module has a global of a type that is not allowed", field="module")
-            reader.byte()
+            is_mutable = bool(reader.byte())
             value = _constant(reader)
-            found.append(value if value is not None else "a computed global" if kind == "i32" else f"a global {kind}")
+            found.append(ModuleGlobal(kind, is_mutable, value if kind in ("i32", "i64") else None))
         return found
+
+    def tables(self) -> dict[int, dict[int, int]]:
+        """Return the function at each position of each table. A table that is imported or computed is left out."""
+        imported = sum(item.kind == "table" for item in self.outline.imports)
+        sizes = {}
+        for index, reader in enumerate(self._items(sections.TABLE), imported):
+            reader.byte()
+            sizes[index] = reader.limits()
+        tables: dict[int, dict[int, int]] = {index: {} for index in sizes}
+        for reader in self._items(_ELEMENT):
+            mode = reader.number()
+            index = reader.number() if mode & (_PASSIVE | _WITH_INDEX) == _WITH_INDEX else 0
+            offset = None if mode & _PASSIVE else _constant(reader)
+            if mode & (_PASSIVE | _WITH_INDEX):
+                reader.byte()
+            read = _constant if mode & _WITH_EXPRESSIONS else Reader.number
+            entries = [read(reader) for _ in range(reader.count())]
+            if mode & _PASSIVE or index not in tables:
+                continue
+            if offset is None or None in entries:
+                del tables[index]
+            elif 0 <= offset <= sizes[index] - len(entries):
+                tables[index].update(enumerate(cast("list[int]", entries), offset))
+            else:
+                raise MalformedModule("an element segment is outside the module's table", field="module")
+        return tables
 
     @property
     def start(self) -> int | None:
         where = self._sections.get(sections.START)
         return Reader(self.data, *where).number() if where else None
 
-    def segments(self) -> Iterator[tuple[int, bytes]]:
-        """The address and content of each active data segment, in order."""
+    def segments(self) -> Iterator[tuple[int | None, bytes]]:
+        """Yield the address and content of each data segment, in order. A passive one has no address."""
         for reader in self._items(sections.DATA):
             mode = reader.number()
-            if mode == _WITH_MEMORY:
+            if mode == _WITH_INDEX:
                 reader.number()
             address = 0 if mode == _PASSIVE else _constant(reader)
             start = reader.skip(reader.number())
@@ -141,6 +191,7 @@ class ValidModule:
                     fix="link it statically",
                 )
             if mode == _PASSIVE or self.imported_memory:
+                yield None, self.data[start : reader.at]
                 continue
             if not 0 <= address <= self.memory_bytes - (reader.at - start):
                 raise MalformedModule("a data segment is outside the module's memory", field="module")
@@ -153,15 +204,17 @@ class ValidModule:
                 return next((reader for part, reader in _parts(names) if part == wanted), Reader(b"", 0, 0))
         return Reader(b"", 0, 0)
 
-    def name_of(self, function: int) -> str:
-        """What to call a function in a refusal."""
-        for name, exported in self.outline.exports.items():
-            if exported == ("func", function):
-                return printable(name)
+    @cached_property
+    def _function_names(self) -> dict[int, str]:
         names: dict[int, str] = {}
         with suppress(MalformedModule):  # names may be absent or broken in a valid module
             names = _name_map(self._names(_FUNCTION_NAMES))
-        return printable(names.get(function, f"function {function}"))
+        exports = reversed(self.outline.exports.items())
+        return names | {index: name for name, (kind, index) in exports if kind == "func"}
+
+    def name_of(self, function: int) -> str:
+        """What to call a function in a refusal."""
+        return printable(self._function_names.get(function, f"function {function}"))
 
     def local_names(self, function: int) -> dict[int, str]:
         with suppress(MalformedModule):
@@ -171,12 +224,6 @@ class ValidModule:
                 if index == function:
                     return names
         return {}
-
-    def refusal(self, function: int, what: str, *, fix: str = WAY_OUT) -> NotProvable:
-        name = self.name_of(function)
-        if "panic" in name and fix == WAY_OUT:  # Rust prepares the text of a panic with i64, unless nobody reads it
-            fix = "build it with no_std and -C lto, or build a WASI command and run that with --proof quorum"
-        return NotProvable(f"{what} in {name} has no proof", field="module", fix=fix)
 
 
 def too_large(

@@ -2,10 +2,12 @@
 
 An i32 is any cell with the right low 32 bits. Each operand has bounds, so the mask is applied only where the high bits
 would matter, and no ADD or MUL can overflow. Between blocks, in locals and across calls an i32 is unsigned.
+An i64 is a whole cell.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -18,6 +20,10 @@ MASK: Final = (1 << 32) - 1
 CODE_BYTES_MAX: Final = 65_535
 TO_SIGNED: Final = (f"PUSH {SIGN}", "XOR", f"PUSH {SIGN}", "SUB")
 """From an unsigned i32."""
+STOP: Final = "STOP "
+"""Begins a line that stands for something without a translation, and names it. It becomes an endless loop."""
+LINES_MAX: Final = 1 << 19
+"""Bounds the work on one function of a hostile module."""
 
 
 @dataclass
@@ -30,7 +36,7 @@ class BoundedCell:
     high: int
     constant: bool = False
     wide: bool = False
-    """An i64. It is only ever moved."""
+    """Whether all 64 bits count, as for an i64."""
 
     def within(self, low: int, high: int) -> bool:
         return low <= self.low and self.high <= high
@@ -92,11 +98,12 @@ class GrowingCode:
         self.parts: list[list[str]] = []
         self.stack: list[BoundedCell] = []
         self.scratch = self.slots = scratch
+        self.highest = 0
         self._labels = self._size = 0
 
     def emit(self, *lines: str) -> None:
         self._size += len(lines)
-        if self._size > 2 * CODE_BYTES_MAX:  # a line is a label or at least a byte; this only ends hopeless work early
+        if self._size > LINES_MAX:
             raise too_large("bytes of code", CODE_BYTES_MAX)
         self.parts.append(list(lines))
 
@@ -110,6 +117,7 @@ class GrowingCode:
             raise too_large("operands at once", HEIGHT_MAX)
         self.parts.append([])
         self.stack.append(BoundedCell(self.parts[-1], *((CELL_MIN, CELL_MAX) if wide else (low, high)), wide=wide))
+        self.highest = max(self.highest, len(self.stack))
         return self.stack[-1]
 
     def push_constant(self, value: int, *, wide: bool = False) -> None:
@@ -133,14 +141,19 @@ class GrowingCode:
         self.emit(*(f"STORE local {self.scratch + place}" for place in reversed(range(count))))
         return [f"LOAD local {self.scratch + place}" for place in range(count)]
 
-    def arrive(self, count: int) -> None:
-        """Notes `count` unsigned cells that are on the stack already. Each must be on top once, see `BoundedCell`."""
-        loads = self.spill(count - 1) if count > 1 else []
-        if count:
-            self.push()
-        for load in loads:
-            self.emit(load)
-            self.push()
+    def arrive(self, kinds: Sequence[str]) -> None:
+        """Note settled cells of these types that are on the stack already. Each must be on top once, see
+        `BoundedCell`."""
+        loads = self.spill(len(kinds) - 1) if len(kinds) > 1 else []
+        for place, kind in enumerate(kinds):
+            if place:
+                self.emit(loads[place - 1])
+            self.push(wide=kind != "i32")
+
+    def unless(self, test: Sequence[str], *lines: str) -> None:
+        """Emit `lines` so that they run only if `test` leaves zero."""
+        passed = self.label()
+        self.emit(*test, f"JNZ {passed}", *lines, f"{passed}:")
 
     def jump_if(self, condition: BoundedCell, label: str, *, holds: bool) -> None:
         """A test for zero just before the jump becomes part of it."""

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.execute.contract_wasm.to_bytecode.operands import MASK
+from quorate.execute.contract_wasm.to_bytecode.operands import MASK, SIGN, STOP
+from quorate.language.opcodes import CELL_MIN
+
+WIDTHS: Final = (0, 1, 2, 4, 8)
+"""If the memory can grow, the u32 at address 4 * width is the last address at which `width` bytes fit."""
+PAGES_ADDRESS: Final = 12
+"""Where the current number of pages is, if the memory can grow."""
 
 
 def _lines(text: str) -> list[str]:
@@ -22,8 +28,40 @@ def _while_left(label: str, size: int, step: str) -> str:
     return f"{test}, {_move(2, -size)}, {step}, JMP {label}, {label}_done:"
 
 
-def _in_range(local: int) -> str:
-    return f"get {local}, get 2, ADD, MSIZE, GT, JNZ outside"
+def _in_range(local: int, end: str) -> str:
+    return f"get {local}, get 2, ADD, {end}, GT, JNZ outside"
+
+
+def wrapping_lines(op: str, label: str) -> list[str]:
+    """Return the lines of an ADD or SUB that wraps at 64 bits, with labels that begin with `label`.
+
+    If the signs allow an overflow, one of them is flipped first. That rules it out, and changes only the result's sign.
+    """
+    is_safe = "LT" if op == "ADD" else "GTE"
+    flip = f"PUSH {CELL_MIN}, XOR"
+    return _lines(
+        f"OVER, OVER, XOR, PUSH 0, {is_safe}, JNZ {label}_safe, {flip}, {op}, {flip}, JMP {label}_done,"
+        f"{label}_safe:, {op}, {label}_done:"
+    )
+
+
+def _split(local: int) -> str:
+    """Leave a signed lower half in `local`, and put the upper half that goes with it into local `local + 2`."""
+    lower = f"get {local}, PUSH {MASK}, AND, PUSH {SIGN}, XOR, PUSH {SIGN}, SUB"
+    return f"get {local}, PUSH 32, SHR, {lower}, DUP, set {local}, PUSH 0, LT, ADD, set {local + 2}"
+
+
+def _bulk_routines(suffix: str, end: str) -> dict[str, list[str]]:
+    """Return `copy` and `fill` for a memory whose end the code `end` pushes."""
+    copy = (
+        f".func copy{suffix}/3 -> 0, {_in_range(0, end)}, {_in_range(1, end)}, get 0, get 1, GT, JNZ downwards,"
+        f"{_UPWARDS}, RET, downwards:, {_DOWNWARDS}, RET, {_OUTSIDE}"
+    )
+    fill = (
+        f".func fill{suffix}/3 -> 0, {_in_range(0, end)}, get 1, PUSH {MASK // 0xFF}, MUL, DUP, PUSH 32, SHL, OR,"
+        f"set 1, {_FILLING}, RET, {_OUTSIDE}"
+    )
+    return {f"copy{suffix}": _lines(copy), f"fill{suffix}": _lines(fill)}
 
 
 _OUTSIDE = "outside:, MSIZE, LOAD u8, ABORT"  # the LOAD traps
@@ -48,6 +86,8 @@ _PLACE_OF_BIT = ", ".join(
     f"get 0, PUSH {mask}, AND, JZ not{place}, PUSH {place}, ADD, not{place}:"
     for place, mask in ((16, 0xFFFF0000), (8, 0xFF00FF00), (4, 0xF0F0F0F0), (2, 0xCCCCCCCC), (1, 0xAAAAAAAA))
 )
+_UPPER, _LOWER = "get 0, PUSH 32, SHR", f"get 0, PUSH {MASK}, AND"
+_MOVING_ENDS = ", ".join(f"PUSH {4 * width}, DUP, LOAD u32, get 0, ADD, STORE u32" for width in WIDTHS)
 
 ROUTINES: Final = {
     "clz": _lines(f".func clz/1 -> 1, get 0, PUSH 0, EQ, {_HALVING}, RET"),
@@ -59,12 +99,40 @@ ROUTINES: Final = {
         f"get 0, PUSH {0x33333333}, AND, get 0, PUSH 2, SHR, PUSH {0x33333333}, AND, ADD,"
         f"PUSH 17, MUL, PUSH {0xF0F0F0F0}, AND, PUSH {0x01010101}, MUL, PUSH 28, SHR, PUSH 63, AND, RET"
     ),
-    "copy": _lines(
-        f".func copy/3 -> 0, {_in_range(0)}, {_in_range(1)}, get 0, get 1, GT, JNZ downwards,"
-        f"{_UPWARDS}, RET, downwards:, {_DOWNWARDS}, RET, {_OUTSIDE}"
+    **_bulk_routines("", "MSIZE"),
+    **_bulk_routines("_growing", "PUSH 0, LOAD u32"),
+    # The parameters are the further pages, the module's maximum, and the most that the contract has room for.
+    "grow": _lines(
+        f".func grow/3 -> 1 locals 4, PUSH {PAGES_ADDRESS}, LOAD u32, DUP, get 0, ADD, set 3,"
+        f"get 3, get 1, LTE, JNZ allowed, POP, PUSH {MASK}, RET, allowed:,"
+        f"get 3, get 2, LTE, JNZ fits, {STOP}memory.grow beyond 16 MiB, fits:,"
+        f"PUSH {PAGES_ADDRESS}, get 3, STORE u32, get 0, PUSH 65536, MUL, set 0, {_MOVING_ENDS}, RET"
     ),
-    "fill": _lines(
-        f".func fill/3 -> 0, {_in_range(0)}, get 1, PUSH {MASK // 0xFF}, MUL, DUP, PUSH 32, SHL, OR, set 1,"
-        f"{_FILLING}, RET, {_OUTSIDE}"
+    "clz64": _lines(
+        f".func clz64/1 -> 1, {_UPPER}, DUP, JZ lower, CALL clz, RET, lower:, get 0, CALL clz, ADD, PUSH 32, ADD, RET"
+    ),
+    "ctz64": _lines(
+        f".func ctz64/1 -> 1, {_LOWER}, DUP, JZ upper, CALL ctz, RET, upper:, {_UPPER}, CALL ctz, ADD, PUSH 32, ADD,RET"
+    ),
+    "popcnt64": _lines(f".func popcnt64/1 -> 1, {_UPPER}, CALL popcnt, {_LOWER}, CALL popcnt, ADD, RET"),
+    # A signed lower half times an upper half always fits a cell, even with 32 more bits added to it.
+    "multiply": [
+        *_lines(
+            f".func multiply/2 -> 1 locals 4, get 0, get 1, OR, PUSH {-SIGN}, AND, JNZ large, get 0, get 1, MUL, RET,"
+            f"large:, {_split(0)}, {_split(1)}, get 0, get 3, MUL, PUSH {MASK}, AND, get 1, get 2, MUL, ADD,"
+            "PUSH 32, SHL, get 0, get 1, MUL"
+        ),
+        *wrapping_lines("ADD", "sum"),
+        "RET",
+    ],
+    # It returns the unsigned quotient and remainder. A divisor from 2^63 on fits at most once. A dividend from 2^63 on
+    # is halved, and its last bit is brought down as in long division.
+    "divide": _lines(
+        ".func divide/2 -> 2 locals 4, get 1, PUSH 0, LT, JNZ huge, get 0, PUSH 0, LT, JNZ halve,"
+        "get 0, get 1, DIV, DUP, set 2, get 0, get 2, get 1, MUL, SUB, RET,"
+        "huge:, get 0, PUSH 0, LT, get 0, get 1, GTE, AND, DUP, set 2, get 0, get 2, get 1, MUL, SUB, RET,"
+        "halve:, get 0, PUSH 1, SHR, DUP, get 1, DIV, DUP, set 2, get 1, MUL, SUB, set 3, get 2, PUSH 1, SHL,"
+        "get 3, get 0, PUSH 1, AND, ADD, get 1, get 3, SUB, SUB, DUP, set 3, PUSH 0, LT, JNZ less,"
+        "PUSH 1, OR, get 3, RET, less:, get 3, get 1, ADD, RET"
     ),
 }
