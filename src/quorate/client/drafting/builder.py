@@ -165,7 +165,7 @@ class Builder:
         *,
         public: bool = False,
     ) -> Builder:
-        """Run one function of a contract that is not deployed, or an i32 function of a WebAssembly module.
+        """Run one function of a contract that is not deployed, or an integer function of a WebAssembly module.
 
         Proof method `stark` requires such a job, with `public=True`. `Result.call` returns what the function returned.
 
@@ -177,7 +177,7 @@ class Builder:
         """
         from quorate.client.drafting.bytecode import applied
 
-        self._applied = found = applied(program, function, arguments)
+        self._applied = found = applied(program, function, arguments, public=public)
         self.program(found.program, found.loaded.binary).media(output=CALL_OUTCOME)
         return self.public_input(found.input) if public else self.private_input(found.input).with_ownership_proof()
 
