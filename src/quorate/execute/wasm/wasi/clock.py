@@ -20,7 +20,7 @@ _ABSOLUTE = 1
 
 
 def clock_time_get(session: WasiSession, clock: int, precision: int, time_at: int) -> None:
-    session.write_number(time_at, _now_ns(session.meter, clock), 8)
+    session.write_number(time_at, read_clock_ns(session.meter, clock), 8)
 
 
 def clock_res_get(session: WasiSession, clock: int, resolution_at: int) -> None:
@@ -49,7 +49,7 @@ def _event(session: WasiSession, mark: int, awaited: int, source: int, time_ns: 
         raise CallRefused(Errno.INVAL)
     try:
         if awaited == _TIMER:
-            now_ns = _now_ns(session.meter, source)
+            now_ns = read_clock_ns(session.meter, source)
             return max(0, time_ns - now_ns) if flags & _ABSOLUTE else time_ns, _EVENT.pack(mark, Errno.OK, awaited, 0)
         opened = session.descriptors.get(source, Right.POLL | (Right.READ if awaited == _READABLE else Right.WRITE))
     except CallRefused as refusal:
@@ -57,7 +57,7 @@ def _event(session: WasiSession, mark: int, awaited: int, source: int, time_ns: 
     return 0, _EVENT.pack(mark, Errno.OK, awaited, max(1, opened.inode.size - opened.offset))
 
 
-def _now_ns(meter: FuelMeter, clock: int) -> int:
+def read_clock_ns(meter: FuelMeter, clock: int) -> int:
     if clock == CIVIL:
         return meter.civil_ns
     if clock == MONOTONIC:

@@ -39,7 +39,7 @@ def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int
         meter.fuel_left = session.tank.get_fuel()
         meter.pay(CALL_FUEL)
         if need := CALL_NEEDS[name]:
-            _require_given(session, name, need)
+            require_given(session, name, need)
         _HANDLERS[name](session, *operands)
     except CallRefused as refusal:
         errno = refusal.errno
@@ -51,7 +51,7 @@ def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int
     return errno if session.ending is None else Errno.IO
 
 
-def _require_given(session: WasiSession, name: str, need: str) -> None:
+def require_given(session: WasiSession, name: str, need: str) -> None:
     if need == SOCKETS:
         raise GuestStopped(
             RunStatus.NOT_GIVEN, f"the program called {name}, but no job has sockets; send files instead"

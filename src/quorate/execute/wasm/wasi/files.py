@@ -18,7 +18,7 @@ _LISTED_BYTES = 96
 """The memory of one entry of a listing, beside its name."""
 _VECTOR = struct.Struct("<II")
 _STATE = struct.Struct("<BxH4xQQ")
-_ENTRY = struct.Struct("<QQIB3x")
+ENTRY = struct.Struct("<QQIB3x")
 
 
 def fd_read(session: WasiSession, number: int, vectors_at: int, count: int, size_at: int) -> None:
@@ -142,7 +142,7 @@ def fd_readdir(session: WasiSession, number: int, buffer_at: int, size: int, coo
     opened = session.descriptors.get(number)
     folder = opened.folder(Right.LIST)
     if not cookie or not opened.listing:
-        _begin_listing(session, opened, folder)
+        begin_listing(session, opened, folder)
     used = 0
     while cookie < len(opened.listing) and used < size:
         session.meter.pay(NAME_FUEL)
@@ -152,14 +152,14 @@ def fd_readdir(session: WasiSession, number: int, buffer_at: int, size: int, coo
     session.write_number(used_at, used)
 
 
-def _begin_listing(session: WasiSession, opened: OpenFile, folder: FolderInode) -> None:
+def begin_listing(session: WasiSession, opened: OpenFile, folder: FolderInode) -> None:
     entries = [(b".", folder), (b"..", folder.parent), *session.tree.listed(folder)]
     size = sum(_LISTED_BYTES + len(name) for name, _ in entries)
     session.meter.pay(NAME_FUEL * len(entries))
     session.meter.hold(size - opened.listing_bytes)
     opened.listing_bytes = size
     opened.listing = [
-        _ENTRY.pack(following, inode.number, len(name), inode.filetype) + name
+        ENTRY.pack(following, inode.number, len(name), inode.filetype) + name
         for following, (name, inode) in enumerate(entries, 1)
     ]
 

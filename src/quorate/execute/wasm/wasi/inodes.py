@@ -10,7 +10,7 @@ from quorate.execute.wasm.wasi.abi import CallRefused, Errno, Right
 from quorate.execute.wasm.wasi.file_content import Content
 from quorate.execute.wasm.wasi.meter import FIXED_DATE_NS, PIECE_BYTES, FuelMeter
 
-_STAT = struct.Struct("<8Q")
+STAT = struct.Struct("<8Q")
 _ACCESSED, _ACCESSED_NOW, _MODIFIED, _MODIFIED_NOW = 1, 2, 4, 8
 
 
@@ -26,7 +26,7 @@ class Inode:
 
     def stat(self) -> bytes:
         dates = (self.accessed_ns, self.modified_ns, self.modified_ns)
-        return _STAT.pack(1, self.number, self.filetype, self.names, self.size, *dates)
+        return STAT.pack(1, self.number, self.filetype, self.names, self.size, *dates)
 
     def require_changeable(self) -> None:
         if self.fixed:

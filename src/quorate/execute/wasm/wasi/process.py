@@ -15,19 +15,19 @@ from quorate.model.trap import RunStatus
 
 
 def args_sizes_get(session: WasiSession, count_at: int, size_at: int) -> None:
-    _write_sizes(session, _arguments(session, session.task), count_at, size_at)
+    _write_sizes(session, arguments_of(session, session.task), count_at, size_at)
 
 
 def args_get(session: WasiSession, pointers_at: int, bytes_at: int) -> None:
-    _write_strings(session, _arguments(session, session.task), pointers_at, bytes_at)
+    _write_strings(session, arguments_of(session, session.task), pointers_at, bytes_at)
 
 
 def environ_sizes_get(session: WasiSession, count_at: int, size_at: int) -> None:
-    _write_sizes(session, _environment(session, session.task), count_at, size_at)
+    _write_sizes(session, environment_of(session, session.task), count_at, size_at)
 
 
 def environ_get(session: WasiSession, pointers_at: int, bytes_at: int) -> None:
-    _write_strings(session, _environment(session, session.task), pointers_at, bytes_at)
+    _write_strings(session, environment_of(session, session.task), pointers_at, bytes_at)
 
 
 def random_get(session: WasiSession, pointer: int, size: int) -> None:
@@ -51,13 +51,13 @@ def proc_raise(session: WasiSession, signal: int) -> None:
     raise CallRefused(Errno.NOTSUP)
 
 
-def _arguments(session: WasiSession, task: Task) -> list[bytes]:
+def arguments_of(session: WasiSession, task: Task) -> list[bytes]:
     return _paid(
         session, [f"{item}\0".encode() for item in (task.workspace.name or task.digest.hex()[:16], *task.args)]
     )
 
 
-def _environment(session: WasiSession, task: Task) -> list[bytes]:
+def environment_of(session: WasiSession, task: Task) -> list[bytes]:
     return _paid(session, [f"{entry}\0".encode() for entry in task.workspace.environment])
 
 
@@ -80,7 +80,7 @@ def _write_strings(session: WasiSession, items: list[bytes], pointers_at: int, b
 def _seed(session: WasiSession) -> bytes:
     """The date is left out, so the same program with the same input gives the same result tomorrow."""
     task, hasher = session.seed_task or session.task, blake3.blake3(derive_key_context="quorate wasi random v2")
-    parts = [task.digest, b"".join(_arguments(session, task)), b"".join(_environment(session, task)), task.stdin]
+    parts = [task.digest, b"".join(arguments_of(session, task)), b"".join(environment_of(session, task)), task.stdin]
     parts += [part for file in task.workspace.files for part in (file.path.encode(), file.content)]
     for part in _paid(session, parts):
         hasher.update(len(part).to_bytes(8, "little"))

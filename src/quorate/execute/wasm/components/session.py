@@ -1,0 +1,91 @@
+"""The state of one run of a component: a session of preview 1, and the resources that the guest has handles for."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.execute.engine import RunEnd, Task
+from quorate.execute.wasm.wasi.file_content import Mount
+from quorate.execute.wasm.wasi.meter import FuelTank, GuestMemory, GuestStopped
+from quorate.execute.wasm.wasi.session import WasiSession
+from quorate.execute.wasm.wasi.streams import GuestListener
+from quorate.model.trap import RunStatus
+
+HANDLES_MAX = 16_384
+RESULT = 0
+"""The pointer at which a handler of preview 1 leaves its result."""
+
+
+class OperandMemory:
+    """Stands in for the guest's memory, so that the handlers of preview 1 serve components too. A pointer is the
+    number of a buffer."""
+
+    def __init__(self, memories: GuestMemory) -> None:
+        self._memories = memories
+        self.buffers = [b""]
+
+    def read(self, pointer: int, size: int) -> bytes:
+        return self.buffers[pointer]
+
+    def write(self, pointer: int, data: bytes) -> bool:
+        self.buffers[pointer] = data
+        return True
+
+    def hold(self, size: int) -> bool:
+        return self._memories.hold(size)
+
+
+class ComponentSession(WasiSession):
+    """`resources` has the resources of the guest by their numbers."""
+
+    def __init__(
+        self, task: Task, tank: FuelTank, memory: GuestMemory, mounts: Sequence[Mount], listener: GuestListener | None
+    ) -> None:
+        self.operands = OperandMemory(memory)
+        super().__init__(task, tank, self.operands, mounts, listener)
+        self.resources: dict[int, Resource] = {}
+        self._free_numbers: list[int] = []
+
+    def pass_text(self, text: str) -> tuple[int, int]:
+        """Return the pointer and the size with which a handler of preview 1 reads `text` during this call."""
+        buffers = self.operands.buffers
+        buffers.append(text.encode())
+        return len(buffers) - 1, len(buffers[-1])
+
+    @property
+    def result(self) -> bytes:
+        """The bytes that a handler of preview 1 has written to RESULT."""
+        return self.operands.buffers[RESULT]
+
+    def add_resource(self, resource: Resource) -> int:
+        """Keep `resource` until it is removed, and return its number."""
+        if len(self.resources) >= HANDLES_MAX:
+            reason = f"the program held more than {HANDLES_MAX:,} handles of WASI; drop each handle after its use"
+            raise GuestStopped(RunStatus.MEMORY_LIMIT, reason)
+        number = self._free_numbers.pop() if self._free_numbers else len(self.resources)
+        self.resources[number] = resource
+        return number
+
+    def remove_resource(self, number: int) -> None:
+        del self.resources[number]
+        self._free_numbers.append(number)
+
+    def finish(self, ended: RunEnd) -> RunEnd:
+        # Resources refer to their session, and that cycle would keep the files of the run in memory.
+        self.resources.clear()
+        return super().finish(ended)
+
+
+class Resource:
+    """Something that the guest has a handle for. A subclass has the methods of one resource of WASI, under their
+    names. Its `name` is the name of that resource."""
+
+    name = ""
+
+    def __init__(self, session: ComponentSession) -> None:
+        self.session = session
+        self.number = session.add_resource(self)
+
+    def drop(self) -> None:
+        """Free the resource, after the guest has dropped its handle or has given it to the host."""
+        self.session.remove_resource(self.number)
