@@ -11,10 +11,11 @@ from quorate.execute.wasm.wasi import clock
 from quorate.execute.wasm.wasi.inodes import FileInode, Inode, StreamInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.model.trap import RunStatus
-from quorate.model.units import KIB
+from quorate.model.units import KIB, MIB
 
-TRANSFER_BYTES = 64 * KIB
-"""The most that one read returns, and that `check-write` permits. WASI allows short reads."""
+READ_BYTES_MAX = 64 * KIB
+WRITE_BYTES_MAX = MIB
+"""WASI allows short reads and writes. These are the sizes of wasmtime, on which careless programs may rely."""
 
 
 class CallFailed(Exception):
@@ -26,7 +27,7 @@ class CallFailed(Exception):
 
 def read_inode(session: ComponentSession, inode: Inode, offset: int, size: int) -> bytes:
     """Return the next bytes of a file or stream."""
-    size = min(size, TRANSFER_BYTES)
+    size = min(size, READ_BYTES_MAX)
     if isinstance(inode, FileInode):
         return inode.read(offset, size)
     assert isinstance(inode, StreamInode)
@@ -104,7 +105,7 @@ class OutputStream(_Stream):
     appends = False
 
     def check_write(self) -> int:
-        return TRANSFER_BYTES
+        return WRITE_BYTES_MAX
 
     def write(self, data: bytes) -> None:
         inode = self._inode
@@ -119,7 +120,7 @@ class OutputStream(_Stream):
         """Do nothing, because no write is buffered."""
 
     def write_zeroes(self, size: int) -> None:
-        if size > TRANSFER_BYTES:
+        if size > WRITE_BYTES_MAX:
             raise GuestStopped(RunStatus.ABORTED, "the program wrote more zeroes than check-write had permitted")
         self.session.meter.pay(size)
         self.write(bytes(size))

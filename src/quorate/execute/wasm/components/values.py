@@ -20,7 +20,7 @@ from wasmtime import _ffi
 
 from quorate.execute.wasm.components.session import ComponentSession, Resource
 
-BYTE_FUEL = 16
+BYTE_FUEL = 32
 """For each byte of a list or string that passes between guest and host."""
 ITEM_FUEL = 1_000
 """For each item of another list."""
