@@ -99,6 +99,8 @@ class Descriptor(Resource):
         return _TYPES[self._opened.inode.filetype]
 
     def set_size(self, size: int) -> None:
+        if not self._opened.rights & Right.WRITE:
+            raise CallRefused(Errno.INVAL)  # as POSIX says for ftruncate
         self._opened.file(Right.WRITE).resize(self.session.meter, size)
 
     def set_times(self, accessed: Variant, modified: Variant) -> None:

@@ -1,13 +1,14 @@
 """Defines the imports of a component in a linker of wasmtime, and leads each call to its handler.
 
 The rules of `wasi.dispatch` hold here too, except that a call ends the guest by returning an error to the engine.
-Handlers trust the types of their operands, so a component must have passed `command.check_types`.
+Handlers trust the types of their operands, so a component must have passed the type check of `command`.
 """
 
 from __future__ import annotations
 
 import ctypes
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 import wasmtime
@@ -66,11 +67,14 @@ class ComponentImports:
         self._call_callback = ctypes.cast(_CALL(self._on_call), bindings.wasmtime_component_func_callback_t)
         self._drop_callback = ctypes.cast(_DROP(self._on_drop), bindings.wasmtime_component_resource_destructor_t)
 
-    def begin(self, session: ComponentSession, store: wasmtime.Store) -> None:
+    @contextmanager
+    def serving(self, session: ComponentSession, store: wasmtime.Store) -> Iterator[None]:
+        """Lead all calls to `session` inside the block."""
         self._run = session, ValueConverter(session, ctypes.addressof(store._context().contents))
-
-    def end(self) -> None:
-        self._run = None
+        try:
+            yield
+        finally:
+            self._run = None
 
     def linker(self, engine: wasmtime.Engine, program: component.Component) -> component.Linker:
         """Return a linker that defines exactly the imports of `program`, in the versions that it names."""

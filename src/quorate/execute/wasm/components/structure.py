@@ -8,15 +8,18 @@ reader only adds up what they would cost. The engine validates the rest, above a
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from quorate.errors import MalformedModule, TooLarge
 from quorate.execute.wasm.compile_limits import GuardLimits
-from quorate.execute.wasm.sections import Import, Outline, Reader
+from quorate.execute.wasm.data_segments import encode_number, joined
+from quorate.execute.wasm.sections import COMPONENT_MAGIC, Import, Outline, Reader, outline
+from quorate.model.program import SECOND_ENGINE
 
-MAGIC = b"\0asm\x0d\0\x01\0"
 DEPTH_MAX = 16
-_LIMITS = {"definitions": 200_000, "modules": 1_000, "instances": 2_000, "memories": 16, "tables": 64}
+INSTANCES_MAX = 2_000
+TABLES_MAX = 64
+_LIMITS = {"definitions": 200_000, "modules": 1_000, "instances": INSTANCES_MAX, "tables": TABLES_MAX}
 """The limits of a whole component, beside those of one module. Toolchains link their libraries as modules."""
 _LINKS_MAX = 100_000
 """The most imports or exports of one of its modules."""
@@ -32,9 +35,28 @@ Cost = Counter[str]
 """What one instance of a module or component takes, by the words with which a refusal names it."""
 
 
-def is_component(data: bytes) -> bool:
-    """Return whether `data` begins like a component, of any version of the format."""
-    return data[:4] == MAGIC[:4] and data[6:8] == MAGIC[6:]
+def join_segments(data: bytes) -> bytes:
+    """Return an admitted component in which each module has few data segments (see `data_segments`)."""
+    parts = [COMPONENT_MAGIC]
+    for section, reader in _sections(Reader(data, len(COMPONENT_MAGIC), len(data))):
+        content = data[reader.at : reader.end]
+        if section == _COMPONENT:
+            content = join_segments(content)
+        elif section == _MODULE and all(item.kind != "memory" for item in outline(content, SECOND_ENGINE).imports):
+            # In an imported memory, the zeros between the segments could overwrite the data of another module.
+            content = joined(content)
+        parts += [bytes([section]), encode_number(len(content)), content]
+    return b"".join(parts)
+
+
+def _sections(reader: Reader) -> Iterator[tuple[int, Reader]]:
+    while reader.at < reader.end:
+        section = reader.byte()
+        size = reader.number()
+        if size > reader.end - reader.at:
+            raise MalformedModule("the component is damaged: it ends inside a section", field="module")
+        start = reader.skip(size)
+        yield section, Reader(reader.data, start, start + size)
 
 
 class _Scope:
@@ -57,7 +79,8 @@ class ComponentReader:
             **_LIMITS,
             "bytes": limits.module_bytes,
             "functions": limits.functions,
-            "table elements": _LIMITS["tables"] * limits.table_elements,
+            "memories": limits.memories,
+            "table elements": TABLES_MAX * limits.table_elements,
         }
         self._scopes: list[_Scope] = []
         self._defined: Cost = Counter()
@@ -71,7 +94,7 @@ class ComponentReader:
             _EXPORT: self._read_export,
         }
 
-    def outline(self, data: bytes) -> Outline:
+    def read(self, data: bytes) -> Outline:
         """Return the outline of the component, with the sums of all its instances. Raises a UserError."""
         self._add(Counter(), {"bytes": len(data)})
         root = self._read_component(Reader(data, 0, len(data)))
@@ -84,21 +107,21 @@ class ComponentReader:
             tables=root.cost["tables"],
             table_elements_min=root.cost["table elements"],
             bodies=tuple(self._bodies),
+            engine=SECOND_ENGINE,
+            memories=root.cost["memories"],
+            is_component=True,
         )
 
     def _read_component(self, reader: Reader) -> _Scope:
-        start = reader.skip(len(MAGIC))
-        if reader.data[start : reader.at] != MAGIC:
+        start = reader.skip(len(COMPONENT_MAGIC))
+        if reader.data[start : reader.at] != COMPONENT_MAGIC:
             raise _unsupported("another version of the binary format", "build it with a current toolchain")
         if len(self._scopes) == DEPTH_MAX:
             raise TooLarge("the component is nested too deeply", field="module", limit=f"{DEPTH_MAX} levels")
         self._scopes.append(_Scope())
-        while reader.at < reader.end:
-            section = reader.byte()
-            size = reader.number()
-            start = reader.skip(size)
+        for section, content in _sections(reader):
             self._count_definitions(1)
-            self._read_section(section, Reader(reader.data, start, start + size))
+            self._read_section(section, content)
         return self._scopes.pop()
 
     def _read_section(self, section: int, reader: Reader) -> None:
@@ -124,7 +147,7 @@ class ComponentReader:
                 "instances": 1,
                 "bytes": found.size_bytes,
                 "pages": found.memory_pages_min,
-                "memories": getattr(found, "memories", 0),
+                "memories": found.memories,
                 "tables": found.tables,
                 "table elements": found.table_elements_min,
             }
