@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 
 from quorate.errors import MalformedModule, TooLarge
 from quorate.execute.wasm.compile_limits import GuardLimits
-from quorate.execute.wasm.data_segments import encode_number, joined
+from quorate.execute.wasm.data_segments import PADDING_BYTES_MAX, encode_number, joined
 from quorate.execute.wasm.sections import COMPONENT_MAGIC, Import, Outline, Reader, outline
 from quorate.model.program import SECOND_ENGINE
 
@@ -35,18 +35,23 @@ Cost = Counter[str]
 """What one instance of a module or component takes, by the words with which a refusal names it."""
 
 
-def join_segments(data: bytes) -> bytes:
-    """Return an admitted component in which each module has few data segments (see `data_segments`)."""
+def join_segments(data: bytes, padding_left: int = PADDING_BYTES_MAX) -> bytes:
+    """Return an admitted component whose modules have few data segments (see `data_segments`)."""
     parts = [COMPONENT_MAGIC]
     for section, reader in _sections(Reader(data, len(COMPONENT_MAGIC), len(data))):
         content = data[reader.at : reader.end]
         if section == _COMPONENT:
-            content = join_segments(content)
-        elif section == _MODULE and all(item.kind != "memory" for item in outline(content, SECOND_ENGINE).imports):
-            # In an imported memory, the zeros between the segments could overwrite the data of another module.
+            content = join_segments(content, padding_left)
+        elif section == _MODULE and padding_left > 0 and not _imports_memory(content):
             content = joined(content)
+        padding_left -= len(content) - (reader.end - reader.at)
         parts += [bytes([section]), encode_number(len(content)), content]
     return b"".join(parts)
+
+
+def _imports_memory(module: bytes) -> bool:
+    """Return whether zeros between the module's segments could overwrite the data of another module."""
+    return any(item.kind == "memory" for item in outline(module, SECOND_ENGINE).imports)
 
 
 def _sections(reader: Reader) -> Iterator[tuple[int, Reader]]:
