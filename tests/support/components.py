@@ -1,4 +1,4 @@
-"""Builds small WASI 0.2 commands from the text of their core function. Each imports only the functions that it calls."""
+"""Builds small WASI 0.2 commands from the text of their core function. Each imports only the functions it calls."""
 
 from __future__ import annotations
 

@@ -87,10 +87,15 @@ def test_an_unsupported_feature_is_named_and_not_called_damaged(definitions: str
 @pytest.mark.parametrize(
     ("old", "new", "error", "words"),
     [
-        ('(param "contents" (list u8))', '(param "contents" string)', ForbiddenImport, "output-stream.write of wasi:io"),
+        (
+            '(param "contents" (list u8))',
+            '(param "contents" string)',
+            ForbiddenImport,
+            "output-stream.write of wasi:io",
+        ),
         ("get-stdout", "get-printer", ForbiddenImport, "get-printer of wasi:cli/stdout"),
         ("(func $run (result (result))", "(func $run (result u32)", MissingEntry, "wrong type"),
-        ("(func $run (result (result))", "(func $run async (result (result))", MissingEntry, "wrong type"),
+        ("(func $run (result (result))", "(func $run async (result (result))", MalformedModule, "async"),
         ('(core func $main "run")', '(core func $main "absent")', MalformedModule, "does not validate"),
     ],
 )

@@ -71,7 +71,9 @@ def test_every_byte_passes_from_input_to_output_and_costs_fuel() -> None:
 
 def test_a_command_sees_its_arguments_and_environment() -> None:
     second = "(call $print (i32.load offset=8 (local.get $a)) (i32.load offset=12 (local.get $a)))"
-    calls = (f"(call ${name} (i32.const 0)) (local.set $a (i32.load (i32.const 0)))" for name in ("arguments", "environment"))
+    calls = (
+        f"(call ${name} (i32.const 0)) (local.set $a (i32.load (i32.const 0)))" for name in ("arguments", "environment")
+    )
     workspace = replace(NO_WORKSPACE, environment=("MODE=a=b",))
     ended = run(command("".join(call + second for call in calls)), args=("größe",), workspace=workspace)
     assert ended.output.decode() == "größea=b"
@@ -94,7 +96,9 @@ def test_exit_codes(code: str, exit_code: int) -> None:
 
 
 def test_one_component_may_import_several_versions() -> None:
-    older = '(import "wasi:cli/stdout@0.2.0" (instance $older (export "get-stdout" (func (result (own $output-stream))))))'
+    older = (
+        '(import "wasi:cli/stdout@0.2.0" (instance $older (export "get-stdout" (func (result (own $output-stream))))))'
+    )
     text = command_text(print_bytes(2, TEXT_AT), "hi", versions={"io/streams": "0.2.0", "cli/stdout": "0.2.99"})
     text = text.replace("(core module $allocator", f"{older} (core module $allocator")
     assert run(wat_to_wasm(text)).output == b"hi"
@@ -112,7 +116,9 @@ def test_a_poll_moves_the_clocks_to_the_first_timer() -> None:
 
 
 def test_random_bytes_follow_from_the_input() -> None:
-    code = command("(call $random (i64.const 16) (i32.const 4))" + PRINT_LIST + "(call $seed (i32.const 0))" + print_bytes(16))
+    code = command(
+        "(call $random (i64.const 16) (i32.const 4))" + PRINT_LIST + "(call $seed (i32.const 0))" + print_bytes(16)
+    )
     first = run(code, stdin=b"a").output
     assert len(first) == 32
     assert first[:16] != first[16:]
@@ -218,7 +224,9 @@ def test_an_allocator_that_calls_the_host_is_a_vote() -> None:
         (core func $leave (canon lower (func $cli/environment "get-arguments") (memory $memory)
           (realloc (core func $leaving "realloc"))))"""
     text = command_text("(drop (call $stdout)) (call $arguments (i32.const 0))", definitions=leaving)
-    ended = run(wat_to_wasm(text.replace('(export "arguments" (func $arguments))', '(export "arguments" (func $leave))')))
+    ended = run(
+        wat_to_wasm(text.replace('(export "arguments" (func $arguments))', '(export "arguments" (func $leave))'))
+    )
     assert ended.status is RunStatus.ABORTED
     assert b"component model" in ended.log
 
@@ -235,10 +243,14 @@ def test_host_calls_use_up_the_fuel() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("count", "status"), [(HANDLES_MAX, RunStatus.SUCCESS), (HANDLES_MAX + 1, RunStatus.MEMORY_LIMIT)])
+@pytest.mark.parametrize(
+    ("count", "status"), [(HANDLES_MAX, RunStatus.SUCCESS), (HANDLES_MAX + 1, RunStatus.MEMORY_LIMIT)]
+)
 def test_handles_are_limited(count: int, status: RunStatus) -> None:
     again = f"(br_if 0 (i32.ne (local.tee $a (i32.add (local.get $a) (i32.const 1))) (i32.const {count})))"
-    assert run(command(f"(call $drop-output-stream (call $stdout)) (loop (drop (call $stdout)) {again})")).status is status
+    assert (
+        run(command(f"(call $drop-output-stream (call $stdout)) (loop (drop (call $stdout)) {again})")).status is status
+    )
 
 
 def test_a_list_that_the_engine_cannot_pass_is_a_vote() -> None:

@@ -37,7 +37,6 @@ from quorate.client.drafting.script_lanes import refuse_native_options
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import VersionOptions, suggest_earlier_date, version_options
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
-from quorate.execute.wasm.compile_limits import inspect
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_labels import labels_of
@@ -475,8 +474,9 @@ def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Dra
     """Return the draft with the requested profile. Raise ForbiddenImport or MissingEntry if the module does not fit."""
     if profile is None or profile == draft.program.profile:
         return draft
+    from quorate.client.drafting.wasm_programs import outline_of
     from quorate.execute.wasm.import_policy import ENTRY_DEFAULT, check_program
 
-    check_program(inspect(draft.module), profile, "")
+    check_program(outline_of(draft.module, "program"), profile, "")
     program = msgspec.structs.replace(draft.program, profile=profile, entry=ENTRY_DEFAULT[profile])
     return dataclasses.replace(draft, program=program)

@@ -94,7 +94,7 @@ def _profile(outline: Outline) -> Literal["pure", "command"]:
     """The profile that fits the module's imports: `pure` without imports, else `command`. Functions of dependencies do
     not count. The check of the profile refuses other imports."""
     imports = foreign_imports(outline)
-    if any(item.module == MODULE for item in imports):
+    if outline.is_component or any(item.module == MODULE for item in imports):
         return "command"
     if imports or outline.function_named("run") is not None:
         return "pure"

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from quorate.errors import MalformedModule
 from quorate.execute.contract_wasm import abi
 from quorate.execute.wasm.compile_limits import inspect
-from quorate.execute.wasm.sections import MAGIC, Outline, Reader, sections_of
+from quorate.execute.wasm.sections import MAGIC, Outline, Reader, is_component, sections_of
 from quorate.language.translate.writer import uleb
 
 _GLOBAL: Final = 6
@@ -30,7 +30,7 @@ class Custom(NamedTuple):
 
 def is_wasm_contract(module: bytes) -> bool:
     """Whether the module declares a contract. Raises a UserError for an invalid module."""
-    if abi.SECTION.encode() not in module:
+    if is_component(module) or abi.SECTION.encode() not in module:
         return False
     inspect(module)
     return bool(custom_sections(module, abi.SECTION))

@@ -16,7 +16,8 @@ from wasmtime import _bindings as bindings
 
 from quorate.errors import MalformedModule
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, refuse_legacy_exceptions
-from quorate.execute.wasm.sections import Outline, sections_of
+from quorate.execute.wasm.components.structure import ComponentReader
+from quorate.execute.wasm.sections import Outline, is_component, sections_of
 from quorate.execute.wasm.settings import SECOND_FEATURES, SETTINGS
 from quorate.model.program import FIRST_ENGINE
 
@@ -30,6 +31,8 @@ if platform.machine() == "x86_64" and sys.platform == "linux":  # elsewhere this
 
 def admit_module(module: bytes, guard: GuardLimits) -> Outline:
     """Return the outline of a valid module, read for the oldest engine that runs it. Raises a UserError."""
+    if is_component(module):
+        return _admit_component(module, guard)
     with contextlib.suppress(MalformedModule):
         found = inspect(module, guard._replace(engine=FIRST_ENGINE))
         validate(module, SETTINGS)
@@ -39,6 +42,19 @@ def admit_module(module: bytes, guard: GuardLimits) -> Outline:
     except MalformedModule as fault:
         fault.fix = DAMAGED_FIX
         raise
+    return _admit_or_name_feature(module, guard)
+
+
+def _admit_component(data: bytes, guard: GuardLimits) -> Outline:
+    """Check the structure of a component, and validate its modules. Only compilation validates what joins them."""
+    try:
+        return ComponentReader(guard, _admit_or_name_feature).read(data)
+    except MalformedModule as fault:
+        fault.fix = fault.fix or DAMAGED_FIX
+        raise
+
+
+def _admit_or_name_feature(module: bytes, guard: GuardLimits) -> Outline:
     try:
         return _admit_to_second_engine(module, guard)
     except MalformedModule as fault:

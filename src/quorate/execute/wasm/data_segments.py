@@ -39,7 +39,7 @@ def joined(module: bytes) -> bytes:
     parts: list[bytes | memoryview] = [MAGIC]
     for section, (start, end) in where.items():
         content = _section(_runs(segments)) if section == DATA else memoryview(module)[start:end]
-        parts += [bytes([section]), _number(len(content)), content]
+        parts += [bytes([section]), encode_number(len(content)), content]
     return b"".join(parts)
 
 
@@ -82,12 +82,18 @@ def _runs(segments: list[DataSegment]) -> list[DataSegment]:
 
 
 def _section(runs: list[DataSegment]) -> bytes:
-    parts: list[bytes | bytearray] = [_number(len(runs))]
+    parts: list[bytes | bytearray] = [encode_number(len(runs))]
     for address, content in runs:
-        parts += [bytes([_ACTIVE, _I32_CONST]), _number(address), bytes([_END]), _number(len(content)), content]
+        parts += [
+            bytes([_ACTIVE, _I32_CONST]),
+            encode_number(address),
+            bytes([_END]),
+            encode_number(len(content)),
+            content,
+        ]
     return b"".join(parts)
 
 
-def _number(value: int) -> bytes:
+def encode_number(value: int) -> bytes:
     """A number below 2^31 as LEB128 in five bytes. That form reads the same signed and unsigned."""
     return bytes([*(value >> shift & 0x7F | 0x80 for shift in (0, 7, 14, 21)), value >> 28])

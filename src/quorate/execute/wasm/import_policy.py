@@ -13,12 +13,14 @@ A reactor's `_initialize` is called first where it is exported.
 `command`: WASI preview 1, deterministic, entered at `_start: () -> ()`, with arguments, standard input, output and
 error, and an exit code. A command may import every call of WASI, because Go and Python import more than they use. What
 it may call is in the job's `given`: a clock, an environment, files, random numbers. Any other call ends the run.
+A component is a command too, with the interfaces of WASI 0.2 (`components.interfaces`).
 """
 
 from __future__ import annotations
 
 from quorate.errors import ForbiddenImport, InvalidField, MalformedModule, MissingEntry
 from quorate.execute.engine import COMMAND, PROFILES, PURE, Task
+from quorate.execute.wasm.components.interfaces import check_command, interface_of, need_of
 from quorate.execute.wasm.link_check import foreign_imports
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, FunctionType, Outline
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, MODULE
@@ -44,6 +46,8 @@ def takes_buffer(outline: Outline, entry: str) -> bool:
 def given_for(outline: Outline) -> tuple[GivenWord, ...]:
     """What the imports of a module can use."""
     needs = {CALL_NEEDS.get(item.name) for item in outline.imports if item.module == MODULE}
+    if outline.is_component:
+        needs = {need_of(interface_of(item.module)) for item in outline.imports}
     return tuple(word for word in GIVEN if word in needs)
 
 
@@ -75,10 +79,22 @@ def check_program(outline: Outline, profile: str, entry: str = "") -> None:
             field="profile",
             limit=", ".join(PROFILES),
         )
-    if profile == PURE:
+    if outline.is_component:
+        _check_component(outline, profile, entry)
+    elif profile == PURE:
         _check_pure(outline, entry or ENTRY_DEFAULT[PURE])
     else:
         _check_command(outline, entry or ENTRY_DEFAULT[COMMAND])
+
+
+def _check_component(outline: Outline, profile: str, entry: str) -> None:
+    check_command(outline)
+    if profile != COMMAND or entry not in ("", ENTRY_DEFAULT[COMMAND]):
+        raise InvalidField(
+            "a component runs only as a command, from its export wasi:cli/run",
+            field="entry" if profile == COMMAND else "profile",
+            fix="name no entry and no profile",
+        )
 
 
 def _check_pure(outline: Outline, entry: str) -> None:

@@ -10,7 +10,13 @@ import wasmtime
 from wasmtime import _bindings as bindings
 
 from quorate.execute.wasm.linear_memory import LinearMemories, MemoryRefused
-from quorate.execute.wasm.settings import COMPACT_SETTINGS, HOST_SETTINGS, MAX_WASM_STACK_BYTES, address_space_is_wide
+from quorate.execute.wasm.settings import (
+    COMPACT_SETTINGS,
+    COMPONENT_SWITCHES,
+    HOST_SETTINGS,
+    MAX_WASM_STACK_BYTES,
+    address_space_is_wide,
+)
 from quorate.model.units import MIB
 
 
@@ -21,7 +27,10 @@ def engine_with(creator: Any, settings: Mapping[str, Any], *, is_parallel: bool 
     bindings.wasmtime_config_async_stack_size_set(config.ptr(), MAX_WASM_STACK_BYTES + MIB)
     compact = {} if address_space_is_wide() else COMPACT_SETTINGS
     for name, value in {**settings, **HOST_SETTINGS, **compact}.items():
-        setattr(config, name, value)
+        if name in COMPONENT_SWITCHES:  # the package's class lacks them
+            getattr(bindings, f"wasmtime_config_{name}_set")(config.ptr(), value)
+        else:
+            setattr(config, name, value)
     config.parallel_compilation = is_parallel
     bindings.wasmtime_config_host_memory_creator_set(config.ptr(), ctypes.byref(creator))
     return wasmtime.Engine(config)

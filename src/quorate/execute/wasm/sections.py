@@ -14,6 +14,7 @@ from quorate.errors import ForbiddenImport, MalformedModule, NotWasm
 from quorate.model.program import FIRST_ENGINE
 
 MAGIC = b"\0asm\x01\0\0\0"
+COMPONENT_MAGIC = b"\0asm\x0d\0\x01\0"
 VALUE_TYPES = {
     0x7F: "i32",
     0x7E: "i64",
@@ -68,7 +69,8 @@ class Import(NamedTuple):
 class Outline(NamedTuple):
     """What a module says about itself. `bodies` are the (start, end) of function bodies in its bytes. `engine` is
     the version for which it was read. The fields after that one are read only for the second engine: the number of
-    `memories`, and the exported functions that no other module can import."""
+    `memories`, and the exported functions that no other module can import. The outline of a component has the sums of
+    its instances, the names of its own imports and exports, and no `functions`."""
 
     size_bytes: int
     imports: tuple[Import, ...]
@@ -81,6 +83,7 @@ class Outline(NamedTuple):
     engine: int = FIRST_ENGINE
     memories: int = 1
     unlinkable: tuple[str, ...] = ()
+    is_component: bool = False
 
     def function_named(self, name: str) -> FunctionType | None:
         kind, index = self.exports.get(name, ("", 0))
@@ -179,6 +182,11 @@ class Reader:
         if flags & 8:
             self.number()
         return minimum
+
+
+def is_component(data: bytes) -> bool:
+    """Return whether `data` begins like a component, in any version of that format."""
+    return data[:4] == MAGIC[:4] and data[6:8] == COMPONENT_MAGIC[6:]
 
 
 def sections_of(data: bytes) -> dict[int, tuple[int, int]]:

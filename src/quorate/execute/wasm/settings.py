@@ -58,6 +58,9 @@ SECOND_FEATURES = {
 }
 """These switches only decide which modules are valid. They change no machine code, and an engine that has them loads
 the code of one that lacks them."""
+COMPONENT_SWITCHES = {"wasm_component_model_async": False, "concurrency_support": False}
+"""WASI 0.2 is synchronous. With concurrency, wasmtime 50 cannot pass a list of handles through its C API. That switch
+is recorded in machine code, so components have an engine of their own, and the code of modules stays valid."""
 CONTRACT_SETTINGS = {**SETTINGS, "max_wasm_stack": 512 * KIB, "wasm_exceptions": False, "gc_support": False}
 HOST_SETTINGS: dict[str, Any] = {"parallel_compilation": False, "epoch_interruption": False, "memory_init_cow": False}
 """These settings do not change outcomes. Copy-on-write images are off, because the engine aborts if it uses one with a

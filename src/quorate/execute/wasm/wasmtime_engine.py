@@ -37,6 +37,7 @@ import msgspec
 import wasmtime
 from wasmtime import _bindings as bindings
 from wasmtime import _ffi
+from wasmtime.component import Component
 
 from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
@@ -44,6 +45,16 @@ from quorate.execute.wasm import import_policy, settings
 from quorate.execute.wasm.admission import admit_module, describe_invalid, validate
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
+from quorate.execute.wasm.components import structure
+from quorate.execute.wasm.components.command import (
+    BROKEN_RULE,
+    OVERSIZED_CALL,
+    ComponentRuntime,
+    ComponentTrap,
+    LinkedComponent,
+    last_line_of,
+)
+from quorate.execute.wasm.components.session import ComponentSession
 from quorate.execute.wasm.crash_fuel import find_crash_bill
 from quorate.execute.wasm.data_segments import joined
 from quorate.execute.wasm.linear_memory import LinearMemories
@@ -83,6 +94,9 @@ _TRAPS = {
     "HEAP_MISALIGNED": RunStatus.OUT_OF_BOUNDS,
     "ALLOCATION_TOO_LARGE": RunStatus.MEMORY_LIMIT,
     "ATOMIC_WAIT_NON_SHARED_MEMORY": RunStatus.NOT_GIVEN,
+    "UNCAUGHT_EXCEPTION": RunStatus.UNCAUGHT_EXCEPTION,
+    BROKEN_RULE: RunStatus.ABORTED,
+    OVERSIZED_CALL: RunStatus.MEMORY_LIMIT,
 }
 _REMARKS = {
     "NULL_REFERENCE": "the program used a null reference",
@@ -91,6 +105,8 @@ _REMARKS = {
     "HEAP_MISALIGNED": "the program used an atomic instruction on a misaligned address",
     "ALLOCATION_TOO_LARGE": "the program allocated an array that no memory limit can hold",
     "ATOMIC_WAIT_NON_SHARED_MEMORY": "the program waited for another thread, but a job has only one",
+    BROKEN_RULE: "the program broke a rule of the component model, such as with an invalid handle, pointer or text",
+    OVERSIZED_CALL: "the program passed too much to WASI in one call; write at most 2 MiB at a time",
 }
 """What the second engine adds to the log. Members vote on the log, so these sentences never change."""
 _CAUSES = {"thrown Wasm exception": RunStatus.UNCAUGHT_EXCEPTION, "GC heap out of memory": RunStatus.MEMORY_LIMIT}
@@ -126,12 +142,12 @@ class HostFault(Exception):
 
 
 class CompiledProgram(NamedTuple):
-    """A compiled module and its outline. `linked` is set if it imports from no dependency. `libraries` has its
-    dependencies, in the order in which they are instantiated."""
+    """A compiled module or component, and its outline. `linked` is set if it imports from no dependency. `libraries`
+    has its dependencies, in the order in which they are instantiated."""
 
     outline: Outline
-    module: wasmtime.Module
-    linked: wasmtime.InstancePre | None
+    module: wasmtime.Module | Component
+    linked: wasmtime.InstancePre | LinkedComponent | None
     libraries: tuple[tuple[Digest, CompiledProgram], ...] = ()
     link_fuel: int = 0
 
@@ -220,6 +236,8 @@ class WasmtimeEngine:
         self._creator = creator_of(self._memory)
         self._engine = engine_with(self._creator, _choose_settings(guard), is_parallel=is_parallel)
         self._wasi = WasiImports()
+        component_settings = settings.SETTINGS | settings.SECOND_FEATURES | settings.COMPONENT_SWITCHES
+        self._components = ComponentRuntime(engine_with(self._creator, component_settings, is_parallel=is_parallel))
         self._is_fuel_stale = False
         """Whether the last run ended at a trap for which the engine has not stored its fuel."""
         self._linker = self._wasi.linker(self._engine)
@@ -230,6 +248,7 @@ class WasmtimeEngine:
         it is freed even later, while Python shuts down."""
         self._linker.close()
         self._engine.close()
+        self._components.engine.close()
 
     @property
     def native(self) -> wasmtime.Engine:
@@ -261,9 +280,11 @@ class WasmtimeEngine:
         """Compiles a module. This may take long, so the caller must watch the time and kill this process if needed.
         Pass its `outline` if it was read before. Raises TooLarge, NotWasm or MalformedModule."""
         outline = outline or self.read_outline(module)
-        # Joining changes the fuel for filling the memory, and the cycles of a contract are fixed.
-        code = module if self.guard.contract else joined(module)
         try:
+            if outline.is_component:
+                return self._program(outline, self._components.compile(module, outline))
+            # Joining changes the fuel for filling the memory, and the cycles of a contract are fixed.
+            code = module if self.guard.contract else joined(module)
             return self._program(outline, wasmtime.Module(self._engine, code))
         except wasmtime.WasmtimeError as fault:
             raise describe_invalid(fault) from None
@@ -272,20 +293,31 @@ class WasmtimeEngine:
         """Like `compile`, but loads an artefact of this engine. The artefact is native code that nothing checks again,
         so the caller must have verified it.
         """
-        return self._program(self.read_outline(module), wasmtime.Module.deserialize(self._engine, artefact))
+        outline = self.read_outline(module)
+        kind, engine = self._loader_of(outline)
+        return self._program(outline, kind.deserialize(engine, artefact))
 
     def map(self, descriptor: int, has_functions: bool = True) -> CompiledProgram:
         """Like `load`, for a verified file of the compiler process. It opens the file, so it works only before the jail
         stands. Raises ValueError or OSError if the code does not fit this machine."""
+        outline = outline_in(descriptor, has_functions)
+        kind, engine = self._loader_of(outline)
         try:
             with executable_path(descriptor) as path:
-                module = wasmtime.Module.deserialize_file(self._engine, path)
+                module = kind.deserialize_file(engine, path)
         except wasmtime.WasmtimeError as fault:
             raise ValueError(f"the machine code cannot be used: {str(fault)[:200]}") from None
-        return self._program(outline_in(descriptor, has_functions), module)
+        return self._program(outline, module)
+
+    def _loader_of(self, outline: Outline) -> tuple[type[wasmtime.Module | Component], wasmtime.Engine]:
+        """Return the class that loads a program's machine code, and the engine that runs it."""
+        if outline.is_component:
+            return Component, self._components.engine
+        return wasmtime.Module, self._engine
 
     def as_runtime(self, program: CompiledProgram) -> CompiledProgram:
         """Links a runtime. Its author gave it an import that calls tools of the host. Here it refuses every call."""
+        assert isinstance(program.module, wasmtime.Module)
         linker = self._wasi.linker(self._engine)
         for item in program.module.imports:
             if item.module != abi.MODULE and isinstance(item.type, wasmtime.FuncType):
@@ -382,6 +414,11 @@ class WasmtimeEngine:
     def store_for(self, program: CompiledProgram, memory_bytes: int) -> wasmtime.Store:
         """A new store. The one before it must be closed."""
         self._memory.begin(memory_bytes, program.memory_bytes_min)
+        if program.outline.is_component:
+            # Admission has counted its instances. The engine adds some, which pass calls between nested components.
+            store = FuelStore(self._components.engine)
+            store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=structure.DEFINITIONS_MAX)
+            return store
         store, parts = FuelStore(self._engine), 1 + len(program.libraries)
         store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=MEMORIES_MAX)
         return store
@@ -421,29 +458,19 @@ class WasmtimeEngine:
         return output
 
     def _command(self, store: wasmtime.Store, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
-        session = self._wasi.session = WasiSession(task, store, self._memory, world.mounts, world.listener)
+        session_type = ComponentSession if program.outline.is_component else WasiSession
+        session = session_type(task, store, self._memory, world.mounts, world.listener)
         session.taker = world.taker
-        self._memory.will_be_covered = world.has_image
         try:
-            instance, code = self._instantiate(store, program), 0
-            if world.has_image:
-                self._memory.set_pages_aside()
-            if world.attach is not None:
-                world.attach(store, instance, session)
-            if world.enter is None:
-                call_export(store, instance, import_policy.entry_of(task), (), 0)
-            else:
-                code = world.enter(store, instance, session) & abi.U32_MAX
+            code = self._enter(store, program, session, world)
             status = RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS
             ended = _within(task.limits, RunEnd(status, _used(store, task.limits), exit_code=code))
         except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
-            ended = self._trapped(store, trap, task.limits)
+            ended = session.ending or self._trapped(store, trap, task.limits)
             if session.ending is None:
                 session.hint = _explain_trap(trap, task.limits) or session.hint
         except GuestStopped as stop:
             ended = session.stop(stop)
-        if session.ending is not None:  # a call has ended the run before the trap, and has counted its fuel
-            self._is_fuel_stale = False
         ended = session.finish(ended)
         if isinstance(session.fault, UserError):
             raise session.fault
@@ -453,6 +480,23 @@ class WasmtimeEngine:
                 "had an internal error"
             ) from session.fault
         return ended
+
+    def _enter(self, store: wasmtime.Store, program: CompiledProgram, session: WasiSession, world: GuestWorld) -> int:
+        """Instantiate and run a command, and return the exit code if it returns."""
+        if isinstance(program.linked, LinkedComponent):
+            assert isinstance(session, ComponentSession)
+            return self._components.run(store, program.linked, session)
+        self._wasi.session = session
+        self._memory.will_be_covered = world.has_image
+        instance = self._instantiate(store, program)
+        if world.has_image:
+            self._memory.set_pages_aside()
+        if world.attach is not None:
+            world.attach(store, instance, session)
+        if world.enter is not None:
+            return world.enter(store, instance, session) & abi.U32_MAX
+        call_export(store, instance, import_policy.entry_of(session.task), (), 0)
+        return 0
 
     def _instantiate(self, store: wasmtime.Store, program: CompiledProgram) -> wasmtime.Instance:
         """Instantiates and initialises each library once, and then the program itself."""
@@ -473,8 +517,9 @@ class WasmtimeEngine:
     def _instance(
         self, store: wasmtime.Store, program: CompiledProgram, alive: Mapping[Digest, wasmtime.Instance]
     ) -> wasmtime.Instance:
-        if program.linked is not None:
+        if isinstance(program.linked, wasmtime.InstancePre):
             return program.linked.instantiate(store)
+        assert isinstance(program.module, wasmtime.Module)
         imports = []
         for item in program.outline.imports:
             digest = dependency_named(item.module)
@@ -485,11 +530,10 @@ class WasmtimeEngine:
         return wasmtime.Instance(store, program.module, imports)
 
     def _trapped(self, store: wasmtime.Store, trap: Exception, limits: Limits) -> RunEnd:
-        code = trap.trap_code if isinstance(trap, wasmtime.Trap) else None
-        cause = "" if code is not None else str(trap).strip().rpartition("\n")[2].strip()
-        status = _TRAPS.get(code.name) if code is not None else _CAUSES.get(cause.partition(":")[0])
+        cause = _cause_of(trap)
+        status = _TRAPS.get(cause) or _CAUSES.get(cause.partition(":")[0])
         if status is None:
-            raise HostFault(f"the engine stopped with an unknown trap: {code or cause[:200]}")
+            raise HostFault(f"the engine stopped with an unknown trap: {cause[:200]}")
         if status is RunStatus.UNREACHABLE:
             used = _used(store, limits)
         elif status is RunStatus.OUT_OF_FUEL or not limits.bills_crashes_by_use:
@@ -503,8 +547,10 @@ class WasmtimeEngine:
     def _blame_memory(self, status: RunStatus) -> RunStatus:
         return RunStatus.MEMORY_LIMIT if self._memory.refused and status in _MEMORY_TRAPS else status
 
-    def _program(self, outline: Outline, module: wasmtime.Module) -> CompiledProgram:
+    def _program(self, outline: Outline, module: wasmtime.Module | Component) -> CompiledProgram:
         settings.ensure_stack()
+        if isinstance(module, Component):
+            return CompiledProgram(outline, module, self._components.link(module, outline))
         imports = {(item.module, item.name) for item in outline.imports}
         linkable = all(module_name == abi.MODULE and name in abi.CALL_SIGNATURES for module_name, name in imports)
         # There is nothing to link here. If no profile allows the imports of the module, `admit` refuses it later and
@@ -544,10 +590,15 @@ def _require_engine(task: Task, *programs: CompiledProgram) -> None:
 
 def _explain_trap(trap: Exception, limits: Limits) -> str:
     """Return a sentence for a trap that has no status of its own, or an empty text."""
+    return "" if limits.engine == FIRST_ENGINE else _REMARKS.get(_cause_of(trap), "")
+
+
+def _cause_of(trap: Exception) -> str:
+    """Return the name of a trap, or else the last line of its message."""
     code = trap.trap_code if isinstance(trap, wasmtime.Trap) else None
-    if code is None or limits.engine == FIRST_ENGINE:
-        return ""
-    return _REMARKS.get(code.name, "")
+    if code is not None:
+        return code.name
+    return trap.name if isinstance(trap, ComponentTrap) else last_line_of(trap)
 
 
 def _signed_32(value: int) -> int:

@@ -31,6 +31,15 @@ _IMPORT_ERROR = "component imports"
 """How wasmtime begins the message of an import that its linker cannot satisfy."""
 
 
+class ComponentTrap(wasmtime.WasmtimeError):
+    """An error that has ended a component. The C API gives traps only as text, so `name` is found from that. It is
+    the name of the trap, or else the `cause` itself."""
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(cause)
+        self.name = _name_trap(cause.rpartition("wasm trap: ")[2])
+
+
 class LinkedComponent(NamedTuple):
     """A command with the definitions of its imports. `run` is the index of its entry."""
 
@@ -64,14 +73,17 @@ class ComponentRuntime:
         return LinkedComponent(code, self._imports.linker(self.engine, code), run)
 
     def run(self, store: wasmtime.Store, program: LinkedComponent, session: ComponentSession) -> int:
-        """Instantiate and run a command, and return its exit code. Raises WasmtimeError, also for a trap."""
+        """Instantiate and run a command, and return its exit code. Raises ComponentTrap."""
         result = bindings.wasmtime_component_val_t()
-        with self._imports.serving(session, store):
-            function = program.linker.instantiate(store, program.code).get_func(store, program.run)
-            assert function is not None
-            error = bindings.wasmtime_component_func_call(function._func, store._context(), None, 0, result, 1)
-        if error:
-            raise wasmtime.WasmtimeError._from_ptr(error)
+        try:
+            with self._imports.serving(session, store):
+                function = program.linker.instantiate(store, program.code).get_func(store, program.run)
+                assert function is not None
+                error = bindings.wasmtime_component_func_call(function._func, store._context(), None, 0, result, 1)
+            if error:
+                raise wasmtime.WasmtimeError._from_ptr(error)
+        except wasmtime.WasmtimeError as fault:
+            raise ComponentTrap(last_line_of(fault)) from None
         return 0 if result.of.result.is_ok else 1
 
     def _check_imports(self, code: component.Component) -> None:
@@ -107,14 +119,16 @@ class ComponentRuntime:
         return isinstance(result, component.ResultType) and result.ok is None and result.err is None
 
 
-def name_trap(cause: str) -> str:
-    """Return the name of the trap in the last line of an error, or an empty text. The C API gives a component's traps
-    only as text."""
-    cause = cause.rpartition("wasm trap: ")[2]
+def last_line_of(fault: Exception) -> str:
+    """Return the root cause of an error of wasmtime. The lines before it may have names that the guest chose."""
+    return str(fault).strip().rpartition("\n")[2].strip()
+
+
+def _name_trap(cause: str) -> str:
     if code := _trap_codes().get(cause):
         is_of_component_model = code.value > wasmtime.TrapCode.CAST_FAILURE.value
         return BROKEN_RULE if is_of_component_model and code.name != "UNCAUGHT_EXCEPTION" else code.name
-    return next((name for name, pattern in _CAUSES.items() if pattern.search(cause)), "")
+    return next((name for name, pattern in _CAUSES.items() if pattern.search(cause)), cause)
 
 
 @cache

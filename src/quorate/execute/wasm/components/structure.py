@@ -17,9 +17,8 @@ from quorate.execute.wasm.sections import COMPONENT_MAGIC, Import, Outline, Read
 from quorate.model.program import SECOND_ENGINE
 
 DEPTH_MAX = 16
-INSTANCES_MAX = 2_000
-TABLES_MAX = 64
-_LIMITS = {"definitions": 200_000, "modules": 1_000, "instances": INSTANCES_MAX, "tables": TABLES_MAX}
+DEFINITIONS_MAX = 200_000
+_LIMITS = {"definitions": DEFINITIONS_MAX, "modules": 1_000, "instances": 2_000, "tables": 64}
 """The limits of a whole component, beside those of one module. Toolchains link their libraries as modules."""
 _LINKS_MAX = 100_000
 """The most imports or exports of one of its modules."""
@@ -85,7 +84,6 @@ class ComponentReader:
             "bytes": limits.module_bytes,
             "functions": limits.functions,
             "memories": limits.memories,
-            "table elements": TABLES_MAX * limits.table_elements,
         }
         self._scopes: list[_Scope] = []
         self._defined: Cost = Counter()
