@@ -1,6 +1,6 @@
 """Prints the vectors of the second engine, with the ends that this build gives them.
 
-    python scripts/engine_2_vectors.py > new.json && mv new.json src/quorate/execute/wasm/behaviour_2.json
+    python -m scripts.engine_2_vectors > new.json && mv new.json src/quorate/execute/wasm/behaviour_2.json
 
 That file is never written again once a release has it. Each vector has 2 MiB of memory.
 """
@@ -11,7 +11,9 @@ import asyncio
 
 import msgspec
 import wasmtime
+from tests.support.components import TEXT_AT, command
 
+from quorate.execute.engine import COMMAND
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.engine_fingerprint import EngineVector, EngineVectors, ends_on
@@ -69,6 +71,26 @@ REFUSED = {
     "pages of one byte": "(memory 1 (pagesize 1))",
     "25 memories": "(memory 0)" * 25,
 }
+PRINT_RESULT = "(call $print (i32.const 0) (i32.const 112))"
+NAME = f"(i32.const {TEXT_AT}) (i32.const 4)"
+COMPONENTS = {
+    "streams and files": f"""
+      (call $open (call $root) (i32.const 0) {NAME} (i32.const 1) (i32.const 3) (i32.const 0))
+      (local.set $a (i32.load (i32.const 4))) (call $appender (local.get $a) (i32.const 0))
+      (local.set $b (i32.load (i32.const 4))) (call $splice (local.get $b) (call $stdin) (i64.const 3) (i32.const 0))
+      (call $read (call $stdin) (i64.const -1) (i32.const 0))
+      (call $write (local.get $b) (i32.load (i32.const 4)) (i32.load (i32.const 8)) (i32.const 0))
+      (call $file-stat (local.get $a) (i32.const 0)) {PRINT_RESULT} (call $list (call $root) (i32.const 0))
+      (call $next-entry (i32.load (i32.const 4)) (i32.const 0)) {PRINT_RESULT}""",
+    "clocks and random numbers": f"""(i32.store (i32.const 0) (call $timer (i64.const 5000)))
+      (call $poll (i32.const 0) (i32.const 1) (i32.const 8)) (i64.store (i32.const 16) (call $now))
+      (call $date (i32.const 24)) (call $seed (i32.const 40)) (call $arguments (i32.const 56)) {PRINT_RESULT}
+      (call $exit-with-code (i32.const 7))""",
+    "no network": f"""(call $resolve (call $get-network) {NAME} (i32.const 0)) {PRINT_RESULT}
+      (call $add-header (call $headers) {NAME} {NAME} (i32.const 0)) (return (i32.const 1))""",
+    "invalid handle": "(call $drop-descriptor (i32.const 9))",
+    "unreachable": "(drop (call $now)) unreachable",
+}
 
 
 def build_vectors() -> EngineVectors:
@@ -79,6 +101,11 @@ def build_vectors() -> EngineVectors:
         texts[name] = f'(module {text} (func (export "run")))'
         vectors[name] = EngineVector((name,), engine=SECOND_ENGINE)
     modules = {name: bytes(wasmtime.wat2wasm(text)) for name, text in texts.items()}
+    for name, code in COMPONENTS.items():
+        modules[f"component: {name}"] = command(code, "name")
+        vectors[f"component: {name}"] = EngineVector(
+            (f"component: {name}",), profile=COMMAND, stdin=b"some input", engine=SECOND_ENGINE
+        )
     return EngineVectors(RUNS_SECOND_ENGINE, {}, vectors, modules)
 
 
