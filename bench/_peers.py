@@ -16,7 +16,7 @@ from uv import find_uv_bin
 
 PROGRAMS = ROOT / "bench" / "peers"
 LOCK = ROOT / "bench" / "peers.lock"
-WANTED = ("dbos", "django>=5.2,<6", "flask", "gunicorn", "pyrevm")
+WANTED = ("componentize-py", "dbos", "django>=5.2,<6", "flask", "gunicorn", "pyrevm")
 
 
 def installed(lock: Path = LOCK, folder: Path = BUILD / "bench-peers") -> Path:

@@ -104,8 +104,13 @@ def test_wrong_types_are_refused_before_a_run(old: str, new: str, error: type[Us
         engine().compile(wat_to_wasm(command_text(PRINT).replace(old, new)))
 
 
+def test_the_client_refuses_an_unknown_function_before_it_sends_anything() -> None:
+    with pytest.raises(ForbiddenImport, match="get-printer of wasi:cli/stdout"):
+        admit(wat_to_wasm(command_text(PRINT).replace("get-stdout", "get-printer")))
+
+
 def test_nesting_is_limited() -> None:
-    assert outline_of(nested(DEPTH_MAX), "program").is_component
+    assert engine().read_outline(nested(DEPTH_MAX)).is_component
     for depth in (DEPTH_MAX + 1, 2_000):
         with pytest.raises(TooLarge, match="nested too deeply"):
             admit(nested(depth))

@@ -15,6 +15,7 @@ from quorate.errors import InvalidField, MalformedModule
 from quorate.execute.engine import COMMAND, Limits, RunEnd, Task
 from quorate.execute.wasm.components import linker, network
 from quorate.execute.wasm.components.session import HANDLES_MAX
+from quorate.execute.wasm.components.structure import join_segments
 from quorate.execute.wasm.components.values import BYTE_FUEL
 from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.streams import GuestStreams
@@ -60,6 +61,7 @@ def stream_of(call: str) -> str:
 READ_FILE = stream_of("call $reader (local.get $b) (i64.const 0)")
 
 
+@pytest.mark.slow
 def test_every_byte_passes_from_input_to_output_and_costs_fuel() -> None:
     code = command(f"(local.set $a (call $stdin)) {COPY}", pages=4)
     data = bytes(range(256)) * 300
@@ -253,7 +255,9 @@ def test_handles_are_limited(count: int, status: RunStatus) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_list_that_the_engine_cannot_pass_is_a_vote() -> None:
+    assert run(command(print_bytes(2 * MIB, at=65_536), pages=128)).output == bytes(2 * MIB)
     ended = run(command(print_bytes(8 * MIB), pages=128))
     assert ended.status is RunStatus.MEMORY_LIMIT
     assert b"in one call" in ended.log
@@ -264,6 +268,53 @@ def test_all_memories_count_together() -> None:
     code = wat_to_wasm(command_text("", definitions=second))
     assert run(code, limits=replace(LIMITS, memory_bytes=5 * 65_536)).guest_memory_bytes == 5 * 65_536
     assert run(code, limits=replace(LIMITS, memory_bytes=4 * 65_536)).status is RunStatus.MEMORY_LIMIT
+
+
+@pytest.mark.slow
+def test_a_stack_overflow_and_an_exception_end_as_in_a_module() -> None:
+    def ending_with(function: str) -> RunStatus:
+        start = f"(core module $first (tag $tag) (func $start {function}) (start $start))"
+        return run(wat_to_wasm(command_text("", definitions=f"{start} (core instance (instantiate $first))"))).status
+
+    assert ending_with("(call $start)") is RunStatus.NATIVE_STACK_OVERFLOW
+    assert ending_with("(throw $tag)") is RunStatus.UNCAUGHT_EXCEPTION
+
+
+def test_a_nested_component_is_called_with_its_own_memory() -> None:
+    inner = """(component $library
+          (core module $code (memory (export "memory") 1)
+            (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 64))
+            (func (export "last") (param i32 i32) (result i32) (i32.load8_u offset=63 (local.get 1))))
+          (core instance $code (instantiate $code))
+          (func (export "last") (param "text" string) (result u8)
+            (canon lift (core func $code "last") (memory (core memory $code "memory"))
+              (realloc (core func $code "realloc")))))
+        (instance $library (instantiate $library))
+        (core func $last (canon lower (func $library "last") (memory $memory)))"""
+
+    def run_with(text: str) -> RunEnd:
+        code = f"(call $exit-with-code (call $last (i32.const {TEXT_AT}) (i32.const 2)))"
+        whole = command_text(code, text, definitions=inner)
+        whole = whole.replace("(core module $main", '(core module $main (import "host" "last" (func $last (type $t)))')
+        whole = whole.replace("(type $t)", "(param i32 i32) (result i32)")
+        return run(
+            wat_to_wasm(whole.replace('(with "host" (instance', '(with "host" (instance (export "last" (func $last))'))
+        )
+
+    assert (run_with("ab").exit_code, run_with("ab").guest_memory_bytes) == (ord("b"), 2 * 65_536)
+    assert run_with(r"a\ff").status is RunStatus.ABORTED
+
+
+def test_joined_segments_leave_the_data_of_another_module_alone() -> None:
+    segments = "".join(f'(data (i32.const {2 * at}) "x")' for at in range(20))
+    modules = f"""(core module $first (import "host" "memory" (memory 0)) (data (i32.const 1) "y"))
+        (core module $second (import "host" "memory" (memory 0)) {segments})
+        (core instance (instantiate $first (with "host" (instance $allocator))))
+        (core instance (instantiate $second (with "host" (instance $allocator))))"""
+    assert run(wat_to_wasm(command_text(print_bytes(4), definitions=modules))).output == b"xyx\0"
+    own = wat_to_wasm(command_text("", definitions=f"(component (core module (memory 1) {segments}))"))
+    assert b"x\0" * 19 in join_segments(own)
+    assert run(own).status is RunStatus.SUCCESS
 
 
 def test_a_fault_of_the_host_is_raised_and_is_no_vote(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -105,7 +105,8 @@ _REMARKS = {
     "HEAP_MISALIGNED": "the program used an atomic instruction on a misaligned address",
     "ALLOCATION_TOO_LARGE": "the program allocated an array that no memory limit can hold",
     "ATOMIC_WAIT_NON_SHARED_MEMORY": "the program waited for another thread, but a job has only one",
-    BROKEN_RULE: "the program broke a rule of the component model, such as with an invalid handle, pointer or text",
+    BROKEN_RULE: "the program broke a rule of the component model, with an invalid handle, pointer or text; "
+    "correct the program, or update its toolchain",
     OVERSIZED_CALL: "the program passed too much to WASI in one call; write at most 2 MiB at a time",
 }
 """What the second engine adds to the log. Members vote on the log, so these sentences never change."""
@@ -263,11 +264,13 @@ class WasmtimeEngine:
     def validate(self, module: bytes) -> Outline:
         """Checks `module` without compiling it. Raises TooLarge, NotWasm or MalformedModule."""
         outline = self.read_outline(module)
-        if self.guard.engine == FIRST_ENGINE:
-            try:
+        try:
+            if outline.is_component:
+                self._components.validate(module, outline)
+            elif self.guard.engine == FIRST_ENGINE:
                 wasmtime.Module.validate(self._engine, module)
-            except wasmtime.WasmtimeError as fault:
-                raise describe_invalid(fault) from None
+        except wasmtime.WasmtimeError as fault:
+            raise describe_invalid(fault) from None
         return outline
 
     def read_outline(self, module: bytes) -> Outline:

@@ -14,7 +14,7 @@ from quorate.errors import ForbiddenImport, MissingEntry
 from quorate.execute.wasm.components.interfaces import check_command, run_export
 from quorate.execute.wasm.components.linker import ComponentImports
 from quorate.execute.wasm.components.session import ComponentSession
-from quorate.execute.wasm.components.structure import join_segments
+from quorate.execute.wasm.components.structure import join_segments, leading_imports
 from quorate.execute.wasm.sections import Outline
 
 BROKEN_RULE, OVERSIZED_CALL = "BROKEN_RULE", "OVERSIZED_CALL"
@@ -54,6 +54,11 @@ class ComponentRuntime:
     def __init__(self, engine: wasmtime.Engine) -> None:
         self.engine = engine
         self._imports = ComponentImports()
+
+    def validate(self, data: bytes, outline: Outline) -> None:
+        """Check what needs no compilation of the component's code. Raises the errors of `compile`."""
+        check_command(outline)
+        self._check_imports(component.Component(self.engine, leading_imports(data)))
 
     def compile(self, data: bytes, outline: Outline) -> component.Component:
         """Compile an admitted component. Raises WasmtimeError, and a UserError if it is no command of WASI 0.2."""

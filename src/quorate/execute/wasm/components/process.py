@@ -41,6 +41,13 @@ def _random_integer(session: ComponentSession) -> int:
     return int.from_bytes(_random_bytes(session, 8), "little")
 
 
+def _hash_seed(session: ComponentSession) -> tuple[int, int]:
+    """Return the seed for hash tables, which stays the same during a run."""
+    if session.hash_seed is None:
+        session.hash_seed = _random_integer(session), _random_integer(session)
+    return session.hash_seed
+
+
 def _now_ns(session: ComponentSession) -> int:
     return clock.read_clock_ns(session.meter, clock.MONOTONIC)
 
@@ -71,5 +78,5 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "random/random#get-random-u64": _random_integer,
     "random/insecure#get-insecure-random-bytes": _random_bytes,
     "random/insecure#get-insecure-random-u64": _random_integer,
-    "random/insecure-seed#insecure-seed": lambda session: (_random_integer(session), _random_integer(session)),
+    "random/insecure-seed#insecure-seed": _hash_seed,
 }

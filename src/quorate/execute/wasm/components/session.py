@@ -38,6 +38,8 @@ class OperandMemory:
 class ComponentSession(WasiSession):
     """`resources` has the resources of the guest by their numbers."""
 
+    hash_seed: tuple[int, int] | None = None
+
     def __init__(
         self, task: Task, tank: FuelTank, memory: GuestMemory, mounts: Sequence[Mount], listener: GuestListener | None
     ) -> None:

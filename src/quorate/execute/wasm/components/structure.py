@@ -48,6 +48,16 @@ def join_segments(data: bytes, padding_left: int = PADDING_BYTES_MAX) -> bytes:
     return b"".join(parts)
 
 
+def leading_imports(data: bytes) -> bytes:
+    """Return a component with only the types and imports at the start of `data`. Toolchains put all imports there."""
+    end = len(COMPONENT_MAGIC)
+    for section, reader in _sections(Reader(data, end, len(data))):
+        if section not in (_CUSTOM, _TYPE, _ALIAS, _IMPORT):
+            break
+        end = reader.end
+    return data[:end]
+
+
 def _imports_memory(module: bytes) -> bool:
     """Return whether zeros between the module's segments could overwrite the data of another module."""
     return any(item.kind == "memory" for item in outline(module, SECOND_ENGINE).imports)
