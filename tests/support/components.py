@@ -219,7 +219,7 @@ def _member(name: str) -> str:
     return f"[method]{name}" if "." in name else name
 
 
-def _import(interface: str, version: str, functions: Mapping[str, tuple]) -> str:
+def _import(interface: str, version: str, functions: Mapping[str, tuple[str, str, Mapping[str, str], str, str]]) -> str:
     members, aliases = [], []
     for name, definition in _TYPES.get(interface, {}).items():
         bound = f"(eq $defined-{name})" if definition else "(sub resource)"

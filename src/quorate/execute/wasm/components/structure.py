@@ -178,7 +178,7 @@ class ComponentReader:
         self._read_each(reader, lambda item: (item.text(), item.byte(), item.number()))
 
     def _read_instance(self, reader: Reader) -> None:
-        read_name = _read_name
+        read_name: Callable[[Reader], str] = _read_name
         if reader.byte() == 0:
             self._add(self._scopes[-1].cost, self._code_at(0, _COMPONENT_SORT, reader.number()))
             read_name = Reader.text
