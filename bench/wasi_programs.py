@@ -25,7 +25,7 @@ FUNCTIONS = sized(30_000, 10)
 FUEL = 10**12
 GOAL = 1.15
 COPIED_BYTES = sized(4 << 20, 1 << 10)
-WORLD = "package wasi:cli@0.2.0; interface run { run: func() -> result; } world command { export run; }"
+WORLD = "package wasi:cli@0.2.0; interface run { run: func() -> result; } world app { export run; }"
 APP = """
 import ast, sys
 from wit_world import exports
