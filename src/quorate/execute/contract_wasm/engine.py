@@ -174,6 +174,7 @@ class ContractEngine:
         return self._ended(run, results)
 
     def _compiled(self, interface: Interface, program: CompiledProgram) -> WasmContract:
+        assert isinstance(program.module, wasmtime.Module)
         linked = self._linker.instantiate_pre(program.module)
         return WasmContract(interface, program.module, linked, program.memory_bytes_min, program.body_bytes_max)
 
