@@ -30,6 +30,8 @@ APP = """
 import ast, sys
 from wit_world import exports
 
+ast.unparse(ast.parse(""))  # a component has only the modules that were imported while it was built
+
 class Run(exports.Run):
     def run(self):
         data = sys.stdin.buffer.read()

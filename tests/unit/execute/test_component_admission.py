@@ -10,7 +10,8 @@ import pytest
 from tests.support.components import command, command_text
 
 from quorate.client.drafting.wasm_programs import outline_of, program_of
-from quorate.errors import ForbiddenImport, MalformedModule, MissingEntry, TooLarge, UserError
+from quorate.errors import ForbiddenImport, MalformedModule, MissingEntry, NotWasm, TooLarge, UserError
+from quorate.execute.wasm.compile_limits import FIRST
 from quorate.execute.wasm.components.structure import DEPTH_MAX
 from quorate.execute.wasm.data_segments import encode_number
 from quorate.execute.wasm.sections import COMPONENT_MAGIC
@@ -109,6 +110,11 @@ def test_the_client_refuses_an_unknown_function_before_it_sends_anything() -> No
         admit(wat_to_wasm(command_text(PRINT).replace("get-stdout", "get-printer")))
 
 
+def test_the_first_engine_of_services_and_contracts_refuses_a_component() -> None:
+    with pytest.raises(NotWasm, match="not a component"):
+        outline_of(command(""), "program", FIRST)
+
+
 def test_nesting_is_limited() -> None:
     assert engine().read_outline(nested(DEPTH_MAX)).is_component
     for depth in (DEPTH_MAX + 1, 2_000):
@@ -135,8 +141,8 @@ def test_an_exponential_number_of_instances_is_refused(innermost: str, what: str
 
 def test_a_component_that_is_cut_short_says_so() -> None:
     code = command(PRINT)
-    for size in (9, len(code) // 2, len(code) - 1):
-        with pytest.raises(MalformedModule, match="cut short"):
+    for size in (5, 8, 9, len(code) // 2, len(code) - 1):
+        with pytest.raises(UserError, match="cut short"):
             admit(code[:size])
 
 

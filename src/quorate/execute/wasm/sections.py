@@ -185,8 +185,8 @@ class Reader:
 
 
 def is_component(data: bytes) -> bool:
-    """Return whether `data` begins like a component, in any version of that format."""
-    return data[:4] == MAGIC[:4] and data[6:8] == COMPONENT_MAGIC[6:]
+    """Return whether `data` begins like a component, also of an older version or with a header that is cut short."""
+    return data[:4] == MAGIC[:4] and (data[4:5] == COMPONENT_MAGIC[4:5] or data[6:8] == COMPONENT_MAGIC[6:])
 
 
 def sections_of(data: bytes) -> dict[int, tuple[int, int]]:

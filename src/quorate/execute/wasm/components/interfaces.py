@@ -43,6 +43,8 @@ def run_export(outline: Outline) -> str:
     fix = "build it as a command, for the world wasi:cli/command"
     if any(name.startswith(f"wasi:{RUN}") for name in outline.exports):
         fix = _BUILD_FOR_RELEASE
+    elif not outline.exports:  # exports come last, so a file that ends between two sections has none
+        fix += ", or copy it again if it was cut short"
     shown = ", ".join(ascii(name[:60]) for name in list(outline.exports)[:3]) or "nothing"
     raise MissingEntry(
         f"the component is not a command of WASI 0.2: it exports {shown}, and not wasi:{RUN}@0.2",

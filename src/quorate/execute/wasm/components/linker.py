@@ -165,7 +165,7 @@ def _handler_of(interface: str, member: str) -> Callable[..., Any]:
 
 def _never_called(session: ComponentSession, *operands: Any) -> None:
     """Stand for the functions that take a resource which no guest can get, such as an incoming request."""
-    raise NotImplementedError("a guest called a function of WASI that has no handler")
+    raise AssertionError("a guest has a resource that no handler creates")
 
 
 def _need_of(interface: str, member: str) -> str:
