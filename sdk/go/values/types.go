@@ -3218,7 +3218,8 @@ type Prices struct {
 // declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
 // sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
 // is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
-// and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
+// and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. `engine` is the
+// oldest version of the WebAssembly engine that runs all of its modules.
 type Program struct {
 	Kind         string   `json:"kind"`
 	Digest       Digest   `json:"digest"`
@@ -3228,6 +3229,7 @@ type Program struct {
 	WasmTier     string   `json:"wasm_tier"`
 	Dependencies []Digest `json:"dependencies"`
 	Given        []string `json:"given"`
+	Engine       int64    `json:"engine"`
 }
 
 func (Program) ValueNoun() string { return "program" }
@@ -5960,6 +5962,7 @@ type ProviderList struct {
 // A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
 // caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
 // `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer of it.
+// `protocol` is the newest one that its offer names, or 0 if that is unknown.
 type ProviderView struct {
 	Node               string         `json:"node"`
 	Name               string         `json:"name"`
@@ -5985,6 +5988,7 @@ type ProviderView struct {
 	Simulated          []string       `json:"simulated"`
 	MemoryBytes        *int64         `json:"memory_bytes"`
 	IsListed           bool           `json:"is_listed"`
+	Protocol           int64          `json:"protocol"`
 }
 
 // What a tenant uses. Until a job is settled, it counts with its highest price.

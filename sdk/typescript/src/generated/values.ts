@@ -3590,7 +3590,8 @@ export interface Prices {
  * declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
  * sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
  * is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
- * and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
+ * and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. `engine` is the
+ * oldest version of the WebAssembly engine that runs all of its modules.
  */
 export interface Program {
   readonly type: "program";
@@ -3602,6 +3603,7 @@ export interface Program {
   readonly wasm_tier: "full" | "light" | "none";
   readonly dependencies: ReadonlyArray<Uint8Array>;
   readonly given: ReadonlyArray<"clock" | "environment" | "files" | "random">;
+  readonly engine?: number;
 }
 
 /**
@@ -6707,6 +6709,7 @@ export interface ProviderList {
  * A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
  * caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
  * `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer of it.
+ * `protocol` is the newest one that its offer names, or 0 if that is unknown.
  */
 export interface ProviderView {
   readonly node: string;
@@ -6733,6 +6736,7 @@ export interface ProviderView {
   readonly simulated: ReadonlyArray<string>;
   readonly memory_bytes: bigint | null;
   readonly is_listed: boolean;
+  readonly protocol: bigint;
 }
 
 /**
