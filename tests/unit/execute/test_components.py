@@ -239,6 +239,11 @@ def test_a_crash_after_a_loop_is_billed_for_the_loop() -> None:
     assert used <= run(command(f"{loop} (drop (i32.load (i32.const -8)))")).fuel_used <= 2 * used
 
 
+def test_a_command_pays_for_each_call() -> None:
+    once, twice = (run(command("(drop (call $now))" * count)).fuel_used for count in (1, 2))
+    assert linker.CALL_FUEL < twice - once < linker.CALL_FUEL + 10
+
+
 def test_host_calls_use_up_the_fuel() -> None:
     ended = run(command("(loop (drop (call $now)) (br 0))"), limits=replace(LIMITS, fuel=50 * linker.CALL_FUEL))
     assert (ended.status, ended.fuel_used) == (RunStatus.OUT_OF_FUEL, 50 * linker.CALL_FUEL)
