@@ -230,7 +230,7 @@ def _import(interface: str, version: str, functions: Mapping[str, tuple[str, str
     for owner, name, parameters, result, _ in functions.values():
         if owner == interface:
             receiver = {"self": f"(borrow ${name.partition('.')[0]})"} if "." in name else {}
-            declared = " ".join(f'(param "{word}" {kind})' for word, kind in (receiver | parameters).items())
+            declared = " ".join(f'(param "{word}" {kind})' for word, kind in {**receiver, **parameters}.items())
             members.append(f'(export "{_member(name)}" (func {declared} {result and f"(result {result})"}))')
     return f'(import "wasi:{interface}@{version}" (instance ${interface} {" ".join(members)})) {" ".join(aliases)}'
 
