@@ -20,7 +20,7 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.determinism.pinning import GLIBC_MIN
-from quorate.execute.kinds.container import is_revised
+from quorate.execute.kinds import is_revised
 from quorate.model.codec import decode
 from quorate.model.workspace import RunInput
 

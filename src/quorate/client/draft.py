@@ -14,8 +14,7 @@ from quorate.client.records.draft_origin import OnUnsent, Origin
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import START_VARIABLE
-from quorate.execute.kinds import kind_of
-from quorate.execute.kinds.container import is_revised
+from quorate.execute.kinds import is_revised, kind_of
 from quorate.execute.runtimes.published import is_preloaded
 from quorate.model import job as model
 from quorate.model.buying import Buy

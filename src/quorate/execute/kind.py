@@ -143,6 +143,10 @@ class ProgramKind:
         """Return the time that a provider gets to unpack the program after it has fetched it."""
         return 0
 
+    def is_revised(self, program: Program) -> bool:
+        """Whether the program is a container with a revised entry (`execute/containers/task.py`)."""
+        return False
+
     def is_bare(self, program: Program) -> bool:
         """Whether the program gets its input as it is, and no files."""
         return False

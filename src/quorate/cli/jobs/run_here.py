@@ -42,8 +42,7 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.errors import ContradictoryOptions, DiskFull, InvalidField, JobFailed, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
-from quorate.execute.kinds import kind_of
-from quorate.execute.kinds.container import is_revised
+from quorate.execute.kinds import is_revised, kind_of
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS

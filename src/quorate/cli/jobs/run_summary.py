@@ -16,8 +16,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cli.terminal import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
-from quorate.execute.kinds import kind_of
-from quorate.execute.kinds.container import is_revised
+from quorate.execute.kinds import is_revised, kind_of
 from quorate.files.user_notes import DateNote, ImportantNote, ProgressNote
 from quorate.market.amount_formatting import in_credits
 from quorate.model.attestation import UNTESTED

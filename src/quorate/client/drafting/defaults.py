@@ -16,8 +16,7 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
 from quorate.execute.containers.task import NEEDS_NEWER_PROVIDERS
 from quorate.execute.engine import RELEASED_ENGINE
-from quorate.execute.kinds import kind_of
-from quorate.execute.kinds.container import is_revised
+from quorate.execute.kinds import is_revised, kind_of
 from quorate.execute.native.program import lock_of
 from quorate.market.bonds import DAILY_FEE_SHARE
 from quorate.market.outlier_filter import dear_above

@@ -35,7 +35,7 @@ from quorate.client.records.draft_origin import SeedKind
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
 from quorate.execute.functions.task import NAME
-from quorate.execute.kinds.container import is_revised
+from quorate.execute.kinds import is_revised
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
 from quorate.files.file_formatting import some

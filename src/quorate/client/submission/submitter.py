@@ -52,7 +52,7 @@ from quorate.errors import (
     UserError,
     WorldError,
 )
-from quorate.execute.kinds.container import is_revised
+from quorate.execute.kinds import is_revised
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
 from quorate.model.minimum_protocol import protocol_of

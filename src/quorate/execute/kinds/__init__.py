@@ -72,3 +72,8 @@ def blobs_of(job: Job, number: int = 0) -> tuple[tuple[str, Digest], ...]:
         *kind_of(program).blobs(job.core).items(),
         *(("input", digest) for digest in ((job.input_of(number),) if number else job.inputs)),
     )
+
+
+def is_revised(program: Program) -> bool:
+    """Return whether the program's kind says that its entry is revised."""
+    return kind_of(program).is_revised(program)

@@ -33,11 +33,6 @@ PINS = (
 TIME = "A container is billed by the processor time that its providers report: the middle report of those that agree."
 
 
-def is_revised(program: Program) -> bool:
-    """Return whether the program is a container with a revised entry (`execute/containers/task.py`)."""
-    return program.kind in (CONTAINER, PINNED_CONTAINER) and REVISED in program.entry.split()
-
-
 class ContainerKind(ProgramKind):
     word = CONTAINER
     suffix = ".tar"
@@ -63,7 +58,7 @@ class ContainerKind(ProgramKind):
         walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
         for field, asked, why, fix in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}", "omit this option"),
-            ("data", core.data[is_revised(core.program) :], "cannot read data sets", "use --file or --dir"),
+            ("data", core.data[self.is_revised(core.program) :], "cannot read data sets", "use --file or --dir"),
             ("array", core.is_array, "runs once in a job", "submit one job for each input"),
             ("dependencies", core.program.dependencies, "cannot link dependencies", "omit the dependencies"),
             ("tier", core.program.wasm_tier != "none", "has no WebAssembly tier", "omit this option"),
@@ -77,9 +72,12 @@ class ContainerKind(ProgramKind):
             if asked:
                 raise ContradictoryOptions(f"a container {why}", field=field, fix=fix)
 
+    def is_revised(self, program: Program) -> bool:
+        return REVISED in program.entry.split()
+
     def require_data_use(self, program: Program, *, private: bool) -> None:
         """Allow the data set of a large image. An image is no secret, so a public job may publish its key."""
-        if not is_revised(program):
+        if not self.is_revised(program):
             super().require_data_use(program, private=private)
 
     def estimate_unpacking_ms(self, module: bytes) -> int:
@@ -98,7 +96,7 @@ class ContainerKind(ProgramKind):
             fix = "restart the providers with quorate node start --containers or quorate localnet up --containers"
             return f"no provider runs containers; fix: {fix}"
         processor = program.entry.partition(" ")[0]
-        if processor in others and is_revised(program):
+        if processor in others and self.is_revised(program):
             return f"no provider can take the image; fix: {NEEDS_NEWER_PROVIDERS}"
         if processor in others:
             fix = "upgrade the providers, or pass the command after -- with absolute paths"
