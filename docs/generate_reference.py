@@ -35,10 +35,10 @@ DEEP_PATHS = {
     "quorate.client.joining": "join_tenant",
     "quorate.client.services.packing": "packed",
     "quorate.client.services.wishes": "HostingWish",
+    "quorate.contracts": "Call Context ContractState build_contract run_contract",
     "quorate.crypto.wrapping": "SealKey unwrap wrap",
     "quorate.errors": "QuorateError",
     "quorate.execute.containers.packing": "image_of_programs",
-    "quorate.execute.contract_wasm.from_module": "build_contract",
     "quorate.execute.contracts.engines": "CallEngine machine_engine",
     "quorate.execute.contracts.replica": "Refused Replica account",
     "quorate.execute.models.onnxruntime_session": "ModelSession",
@@ -54,7 +54,6 @@ DEEP_PATHS = {
     "quorate.policy.read": "read_policy",
     "quorate.policy.rules": "decide",
     "quorate.products.models.client.terms": "Terms",
-    "quorate.products.contracts.client.trial": "run_contract",
     "quorate.receipt.evm": "contract_source",
 }
 """What the guides and examples of a release have shown. A module that moves leaves a forwarding module here."""

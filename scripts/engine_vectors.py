@@ -25,9 +25,10 @@ from quorate.execute.engine import COMMAND, CONTRACT
 from quorate.execute.kinds.contract import empty_world
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.wasm.admission import validate
 from quorate.execute.wasm.engine_fingerprint import EngineVector, EngineVectors, ends_on
+from quorate.execute.wasm.settings import SETTINGS
 from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, MODULE
-from quorate.execute.wasm.wasmtime_engine import validate_alone
 from quorate.language.state import ContractState
 from quorate.model.codec import encode
 from quorate.model.contract import FunctionSignature
@@ -101,7 +102,7 @@ def _step(opcode: int, place: int) -> bytes:
         else:
             step = b"\x20\x04" + b"".join(loads) + code + immediate + STORES[result] + b"\x00" + _leb(place)
         try:
-            validate_alone(_module({"run": step + b"\x42\x00"}))
+            validate(_module({"run": step + b"\x42\x00"}), SETTINGS)
         except MalformedModule:
             continue
         if result is not None or 0x36 <= opcode <= 0x3E or opcode == 0xFD00B or 0xFD058 <= opcode <= 0xFD05B:

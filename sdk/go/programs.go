@@ -41,6 +41,8 @@ func (c *cursor) number() uint64 {
 func (c *cursor) name() string { return string(c.take(c.number())) }
 
 func sections(module []byte, wanted uint64) (found []cursor) {
+	isComponent := bytes.HasPrefix(module, []byte("\x00asm\x0d"))
+	must.Be(!isComponent, fault.NotWasm, "program", "this SDK cannot submit a component; use quorate run")
 	must.Be(bytes.HasPrefix(module, []byte(wasmMagic)), fault.NotWasm, "program", "not a WebAssembly module")
 	for left := cursor(module[len(wasmMagic):]); len(left) > 0; {
 		if number, body := left.small(), left.take(left.number()); number == wanted {

@@ -276,7 +276,7 @@ class MissingTail(UserError):
 
 
 class NotProvable(UserError):
-    """The program can reach an instruction that cannot be proved."""
+    """The program can reach an instruction that cannot be proved, or the run of a module reaches one."""
 
 
 class UnknownFunction(UserError):

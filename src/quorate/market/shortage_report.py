@@ -82,8 +82,8 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
     able = {one.operator for one in listings if RUNS_SECOND_ENGINE in one.offer.capabilities}
     if offered and program.engine == SECOND_ENGINE and len(able) < min(len(everybody), method_of(core.proof).places):
         return (
-            f"the module needs the second WebAssembly engine, which only {len(able)} of {len(everybody)} operators "
-            "offer; fix: have the providers install Quorate 0.6.0 or later, or pass --here"
+            f"the program is a component or uses newer features of WebAssembly, which only {len(able)} of "
+            f"{len(everybody)} operators offer; fix: have the providers install Quorate 0.6.0 or later, or pass --here"
         )
     if offered and (lack := _lack_of_enclaves(core, [one.offer for one in listings])):
         return lack

@@ -109,6 +109,8 @@ def test_quorate_and_the_script_can_each_get_save(quorate, runs) -> None:
         ("run b.py --save", "put it before b.py"),
         ("run a.py --then b.py --force", "put it before a.py"),
         ("run words.wasm --force", "Unknown option: --force"),
+        ("run words.wasm --each *.txt", "put it before words.wasm"),
+        ("run b.py --use-entrypoint", "put it before b.py"),
         ("run a.py --privacy shares --save", "Unknown option: --save"),
         ("submit --save a.py", "Unknown option"),
         ("run", "the argument PROGRAM is missing; fix: see quorate run --help; quorate run --save PROGRAM"),

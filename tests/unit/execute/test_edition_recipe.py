@@ -70,6 +70,7 @@ def digest_commands(program, lock):
         files = {path: content for path, content in command.system_files.items() if path != SHIM}
         values = {name: getattr(command, name) for name in FIELDS}
         values["limits"] = msgspec.structs.asdict(command.limits)
-        del values["limits"]["bills_crashes_by_use"]  # only the WebAssembly engine reads it
+        for name in ("bills_crashes_by_use", "engine"):  # only the WebAssembly engine reads them
+            del values["limits"][name]
         facts.append([files, *values.values()])
     return hashlib.sha256(msgspec.msgpack.encode(facts)).hexdigest()[:16]

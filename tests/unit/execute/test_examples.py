@@ -59,8 +59,8 @@ def test_sieve():
 
 
 def test_every_c_and_text_source_has_its_module():
-    """But for those of modules/ and proofs/, which are given to the command line as text, or built by the reader."""
-    others = ("modules", "proofs")
+    """But for those that are given to the command line as text, or built by the reader."""
+    others = ("modules", "proofs", "contracts")
     sources = [path for path in EXAMPLES.rglob("*") if path.suffix in (".c", ".wat") and path.parent.name not in others]
     assert len(sources) >= 5
     assert all(path.with_suffix(".wasm").exists() for path in sources)

@@ -100,7 +100,7 @@ def test_a_module_of_the_second_engine_gets_only_providers_that_offer_it() -> No
     older = [listing(at) for at in range(1, 5)]
     newer = [listing(at, capabilities=("wasm:pure", "tier:light", "wasm:engine-2")) for at in range(5, 8)]
     assert [entry.provider for entry in found(asked, older + newer).roster.entries] == [node(5), node(6), node(7)]
-    assert "second WebAssembly engine, which only 2 of 6 operators offer" in refused(asked, older + newer[1:]).detail
+    assert "features of WebAssembly, which only 2 of 6 operators offer" in refused(asked, older + newer[1:]).detail
 
 
 LARGE = {"cpu_cores": 8, "storage_bytes": 1 << 40, "bandwidth_bytes_per_s": 1 << 30, "gpu_units": 1}

@@ -43,6 +43,9 @@ class Cursor {
 }
 
 function sections(module: Bytes, wanted: number): Cursor[] {
+  if (module instanceof Uint8Array && hex(module.subarray(0, 5)) === "0061736d0d") {
+    throw new NotWasm("this SDK cannot submit a component", { field: "program", fix: "use quorate run" });
+  }
   if (!(module instanceof Uint8Array) || hex(module.subarray(0, 8)) !== "0061736d01000000") {
     throw new NotWasm("not a WebAssembly module", { field: "program", fix: "give the bytes of a .wasm file" });
   }

@@ -197,8 +197,8 @@ def require_local_script(options: JobOptions, words: Sequence[str], *, has_each:
             option = name.rstrip("_").replace("_", "-")
             cause = "--bundle"
             if has_each:
-                cause = "this use of --each"
-                fix = "name the script and add --away, which sends it to providers"
+                cause = "--each alone"
+                fix = f"omit --{option}, or use quorate run --each PATTERN --away SCRIPT, which goes to providers"
             raise errors.ContradictoryOptions(
                 f"--{option} cannot be used with {cause}, which runs the script on this machine without providers",
                 field=option,

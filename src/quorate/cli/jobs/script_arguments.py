@@ -40,6 +40,7 @@ _ONLY_BEFORE_PROGRAM = (
     "--slurm",
     "--seeds",
     "--each",
+    "--use-entrypoint",
 )
 """After its name, a script got these options under earlier releases."""
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
@@ -186,7 +187,7 @@ def _is_late(word: str, subcommand: str) -> bool:
 def _refuse_late_options(command: Command, subcommand: str) -> None:
     """Raise WrongUsage if such an option follows a program that is not a script, because cyclopts would accept it."""
     if late := next((item.words[0] for item in command.between if _is_late(item.words[0], subcommand)), None):
-        fix = "see quorate run --help; put options for your program after --"
+        fix = f"if it is for Quorate, put it before {command.program[0]}; put options for your program after --"
         raise WrongUsage(f"Unknown option: {late.partition('=')[0]}", subcommand, fix=fix)
 
 

@@ -170,7 +170,8 @@ class JobOptions(TableOptions):
     argument of its entry point (default: the image's own command). Without --file and --dir, the files in the current
     directory that the command names are encrypted and sent."""
     use_entrypoint: Annotated[bool, Parameter(group=WHAT)] = False
-    """Give the arguments to the image's entry point even if they begin with a program, as Docker does."""
+    """Give the arguments to the image's entry point even if they begin with a program, as Docker does. Put it before
+    PROGRAM."""
     without: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
     """Deny the program access to clock, environment, files or random. Repeatable."""
     send_needed: Annotated[bool, Parameter(group=WHAT)] = False

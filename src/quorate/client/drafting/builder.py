@@ -22,7 +22,7 @@ from quorate.client.drafting.defaults import (
     TRANSFER_MS,
     VERIFY_MS,
     AskedLimits,
-    wheels_ms,
+    preparation_ms,
 )
 from quorate.client.drafting.input_sources import Source, content_of, module_of
 from quorate.client.drafting.lane_choice import first_packed
@@ -1012,7 +1012,7 @@ class Builder:
             clocks["match_ms"] += buy.answer_ms
         code_bytes = len(self._module or b"") + sum(map(len, self._dependencies.values()))
         clocks["transfer_ms"] += code_bytes // MIB * PREPARE_MS_PER_MIB
-        clocks["transfer_ms"] += wheels_ms(self._program, self._module or b"") if self._program else 0
+        clocks["transfer_ms"] += preparation_ms(self._program, self._module or b"") if self._program else 0
         return Timeouts(**{name: Millis(value) for name, value in (clocks | self._timeouts).items()})
 
 

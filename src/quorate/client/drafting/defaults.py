@@ -95,7 +95,7 @@ class Fitted(NamedTuple):
     quote: Quote
 
 
-def wheels_ms(program: Program, module: bytes) -> int:
+def preparation_ms(program: Program, module: bytes) -> int:
     """What the transfer clock allows a provider for fetching and preparing the packages or the image of a program."""
     if not (module and kind_of(program).has_wheels):
         return kind_of(program).estimate_unpacking_ms(module)

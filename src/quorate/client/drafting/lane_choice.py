@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import enough_operators, processor_ms_of_run, wheels_ms
+from quorate.client.drafting.defaults import enough_operators, preparation_ms, processor_ms_of_run
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.client.results.array_elements import packed, with_workspace
 from quorate.environments.version_options import UnmetPin
@@ -257,7 +257,11 @@ def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> 
     files = [*(file for file in given.workspace.files if file.path not in dropped), *packing.files]
     files.sort(key=lambda file: file.path)
     workspace = msgspec.structs.replace(given.workspace, name=packing.name, files=tuple(files))
-    more_ms = 0 if lanes.has_named_clock else wheels_ms(*packing.choices[0]) - wheels_ms(draft.program, draft.module)
+    more_ms = (
+        0
+        if lanes.has_named_clock
+        else preparation_ms(*packing.choices[0]) - preparation_ms(draft.program, draft.module)
+    )
     added = (file.path for file in packing.files if not file.path.startswith(PACKAGES))
     sent = (*(path for path in draft.origin.sent if path not in dropped), *added)
     return replace(

@@ -11,7 +11,7 @@ from importlib.resources import files
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import wheels_ms
+from quorate.client.drafting.defaults import preparation_ms
 from quorate.client.results.array_elements import packed, with_workspace
 from quorate.errors import ContradictoryOptions
 from quorate.execute.functions.catalogue import wheel_lock
@@ -39,7 +39,7 @@ def native_draft(draft: Draft) -> Draft:
         raise ContradictoryOptions(said, field="proof", fix="omit --proof and --replication")
     pinned = wheel_lock("onnx").wheels  # providers that sell a model have these already
     program, lock = native_program(WheelLock(wheels=tuple(wheel for wheel in pinned if wheel.package in WHEELS)))
-    more_ms = 0 if vote.has_named_clock else wheels_ms(program, lock)
+    more_ms = 0 if vote.has_named_clock else preparation_ms(program, lock)
     return replace(
         draft,
         program=msgspec.structs.replace(program, dependencies=(draft.program.digest,)),

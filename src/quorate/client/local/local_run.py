@@ -338,7 +338,7 @@ def runnable_here(draft: Draft) -> Draft:
         raise InvalidField(
             "a contract call needs the ledger, so it cannot run on this machine alone",
             field="here",
-            fix="submit it to the network",
+            fix="submit it to the network, or try it with quorate contract run ID or Client.try_call",
         )
     caps = find_engine_caps(draft)
     for name in caps.__struct_fields__:

@@ -316,7 +316,9 @@ class _Reading:
         """With a low limit, anybody can prove that any function runs out of cycles."""
         allowed = program.max_cycles
         if is_cut_short(program, self.statement.trap):
-            raise BadProof("the proof cuts the run of a module short, and shows nothing about its end", field="cycles")
+            raise BadProof(
+                "the run ran out of cycles, so the proof says nothing about the module's result", field="cycles"
+            )
         if self.statement.trap != Trap.OUT_OF_CYCLES or self.statement.cycles_max >= allowed:
             return
         said = f"the maker of the proof gave the run {self.statement.cycles_max:,} of the program's {allowed:,} cycles"

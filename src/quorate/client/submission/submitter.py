@@ -382,7 +382,8 @@ class Submitter:
         protocol = (await self._api.ask(overview.node_state, None)).protocol
         if protocol < needed:
             raise OtherVersion(
-                f"the module needs the second WebAssembly engine of protocol {needed}, but the network has {protocol}",
+                f"the program is a component or uses newer features of WebAssembly, which need protocol {needed}, but "
+                f"the network has {protocol}",
                 field="program",
                 fix="pass --here, or have all nodes install Quorate 0.6.0 and the founder run quorate network upgrade",
             )

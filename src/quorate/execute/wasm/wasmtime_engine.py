@@ -42,7 +42,7 @@ from wasmtime.component import Component
 from quorate.errors import MalformedModule, UserError
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
 from quorate.execute.wasm import import_policy, settings
-from quorate.execute.wasm.admission import admit_module, describe_invalid, validate
+from quorate.execute.wasm.admission import admit_module, describe_invalid
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD_DEFAULT
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, inspect_together
 from quorate.execute.wasm.components import structure
@@ -218,11 +218,6 @@ def wat_to_wasm(text: str) -> bytes:
         raise MalformedModule(
             f"the text is not a module in the WebAssembly text format: {first}", field="module"
         ) from None
-
-
-def validate_alone(module: bytes) -> None:
-    """Checks a module that is not going to run here, so no guard applies. Raises MalformedModule."""
-    validate(module, settings.SETTINGS)
 
 
 class WasmtimeEngine:

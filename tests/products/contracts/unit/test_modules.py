@@ -12,8 +12,8 @@ from tests.support.repository import ROOT
 from tests.support.terminal import Cli, cli_for
 from tests.support.wasm_contracts import SELF, compiled, engine
 
+from quorate.contracts import build_contract
 from quorate.errors import UserError
-from quorate.execute.contract_wasm.from_module import build_contract
 from quorate.execute.contract_wasm.section import with_section
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language.host import Call, CallEnd, Context

@@ -68,6 +68,13 @@ def test_a_run_that_is_not_provable_has_no_proof_and_makes_no_job(way, named):
         shipped().prove(translate(module, "f"), Call("f", (way,)), TERMS)
 
 
+def test_a_valid_module_with_a_newer_feature_and_a_component_are_not_called_damaged():
+    atomic = '(module (memory 1) (func (export "f")) (func (drop (i32.atomic.load (i32.const 0)))))'
+    for text, named in ((atomic, "the module is valid, .* threads"), ("(component)", "a component")):
+        with pytest.raises(NotProvable, match=named):
+            qp.make(wasm(text), "f", {})
+
+
 def test_a_proof_that_cuts_such_a_run_short_is_invalid():
     module = wasm(LIMITED)
     program = translate(module, "f")

@@ -9,8 +9,9 @@ from typing import Final, NamedTuple, cast
 
 from quorate.errors import MalformedModule, NotProvable, TooLarge
 from quorate.execute.wasm import sections
+from quorate.execute.wasm.admission import validate
 from quorate.execute.wasm.sections import VALUE_TYPES, FunctionType, Reader
-from quorate.execute.wasm.wasmtime_engine import validate_alone
+from quorate.execute.wasm.settings import SECOND_FEATURES, SETTINGS
 from quorate.model.units import KIB, MIB
 
 MODULE_BYTES_MAX: Final = 32 * MIB
@@ -80,6 +81,20 @@ def _name_map(reader: Reader) -> dict[int, str]:
     return {reader.number(): reader.text() for _ in range(reader.count())}
 
 
+def _validate(module: bytes) -> None:
+    """Raise MalformedModule for an invalid module, and NotProvable for one with features that cannot be decoded."""
+    try:
+        validate(module, SETTINGS)
+    except MalformedModule as fault:
+        validate(module, SETTINGS | SECOND_FEATURES)
+        raise NotProvable(
+            f"the module is valid, but proofs cannot read one of its features: {fault.message.partition(': ')[2]}",
+            field="module",
+            limit="no atomic instructions, garbage collection, function references, or several or 64-bit memories",
+            fix="build it with the default features of rustc or clang, or run it as a job with --proof quorum",
+        ) from None
+
+
 class ValidModule:
     """A valid module. Raises TooLarge, NotWasm or MalformedModule."""
 
@@ -100,8 +115,11 @@ class ValidModule:
                 limit=str(SECTIONS_MAX),
                 fix="strip its custom sections",
             )
+        if sections.is_component(data):
+            fix = "build a module, as for the target wasm32-unknown-unknown, or run it as a job with --proof quorum"
+            raise NotProvable("the run of a component cannot be proved", field="module", fix=fix)
         self._sections = sections.sections_of(data)
-        validate_alone(data)
+        _validate(data)
         self.outline = sections.outline(data)
         self.imported_functions = [item for item in self.outline.imports if item.kind == "func"]
         self.memory_bytes = self.outline.memory_pages_min * PAGE_BYTES

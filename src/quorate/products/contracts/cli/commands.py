@@ -1,4 +1,4 @@
-"""`quorate contract`: contracts of the contract machine. The commands in this file work on this machine and send
+"""`quorate contract`: contracts of the contract machine. The commands in this file work on this machine and commit
 nothing. Those that need a network are in `calls.py`.
 
 Bytecode runs here on the reference interpreter, which decides what a contract does and what it costs. WebAssembly runs
