@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import os
 import shlex
 import shutil
 from collections.abc import Iterator
@@ -127,6 +129,7 @@ def test_only_what_has_changed_is_paid_for_again(run):
     write({"elements/b/x.txt/printed-output.txt": "edited"})
     assert run("--each '?/*' show.wat")["paid_micro"] == 0
     assert (b"one" in read_printed("elements/a/x.txt"), read_printed("elements/b/x.txt")) == (True, b"edited")
+    assert list(list_jobs(run("--each '?/*' show.wat"))) == ["b/x.txt"]  # its result is still not in its place
     assert set(list_jobs(run("--each '?/*' --env A=1 show.wat")).values()).isdisjoint(list_jobs(first).values())
 
 
@@ -194,15 +197,37 @@ def test_a_large_file_of_a_module_is_a_data_set(run, monkeypatch):
     assert read_printed("elements/a")[:-8] == b"a.txt\0" + b"x" * 100
 
 
+def test_a_shared_large_file_counts_by_its_content(run):
+    for content in ("one", "two"):
+        write({"a.txt": "a", "shared.dat": content})
+        os.utime("shared.dat", (0, 0))
+        assert list(list_jobs(run("--each a.txt --here --data shared.dat show.wat"))) == ["a.txt"]
+
+
+def test_no_result_is_recorded_for_a_file_that_changes_meanwhile(run, monkeypatch):
+    def change_and_read(found):
+        write({"a.txt": "b"})
+        os.utime("a.txt", (0, 0))
+        return read_files(found)
+
+    write({"a.txt": "a"})
+    read_files = file_drafts.read_files
+    monkeypatch.setattr(file_drafts, "read_files", change_and_read)
+    assert "has changed since" in str(run("--each a.txt --here show.wat", 21))
+    assert not Path("elements").exists()
+
+
 def test_a_script_goes_to_providers_only_with_away_and_without_withheld_files(run):
     write({"s.py": "import sys; print(open(sys.argv[1]).read().upper())", "in/a.txt": "a", "in/b.txt": "b"})
-    assert "add --away" in str(run("--each 'in/*' --replication 1 s.py", 28))
+    assert "--away SCRIPT" in str(run("--each 'in/*' --replication 1 s.py", 28))
     write({"quorate.toml": 'withhold = ["secret"]', "secret/c.txt": "c"})
     Path("in/c.txt").symlink_to("../secret/c.txt")
     line = "--each 'in/*' --away --runtime python-small s.py"
     assert "withholds in/c.txt" in str(run(line, 37))
     Path("in/c.txt").unlink()
     assert "withholds secret" in str(run(f"--dir secret {line}", 37))
+    with contextlib.chdir("secret"):
+        assert "withholds c.txt" in str(run("--each '*.txt' ../show.wat", 37))
     assert run(line)["paid_micro"] > 0
     assert (read_printed("elements/a"), read_printed("elements/b")) == (b"A\n", b"B\n")
     assert list_jobs(run(line)) == {}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import os
 import time
@@ -29,6 +30,7 @@ from quorate.client.each.file_results import Ending, FileResults, open_results
 from quorate.client.each.file_runs import FileRuns
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.market.amount_formatting import in_credits
 from quorate.model.program import NATIVE
 from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
@@ -120,8 +122,13 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
 
 
 def _refuse_withheld(inputs: Iterable[str | os.PathLike[str]]) -> None:
-    decisions = read_decisions()
-    if withheld := _find_overlap(inputs, [*decisions.withheld, *decisions.private_outputs]):
+    places = []
+    for folder in (Path.cwd(), *Path.cwd().parents):
+        if (folder / SAVED_COMMAND_FILE).exists():
+            with contextlib.chdir(folder):
+                decisions = read_decisions()
+            places += [folder / name for name in (*decisions.withheld, *decisions.private_outputs)]
+    if withheld := _find_overlap(inputs, places):
         said = f"quorate.toml withholds {withheld} or a file in it, so it cannot go to providers"
         raise errors.PolicyRefused(said, field="each", fix="leave that file out, or run the command on this machine")
 

@@ -109,6 +109,9 @@ class FileDrafts:
         # Neither money nor patience changes a result, so more of them must not repeat the finished runs.
         timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1)
         self.identity = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0).fingerprint  # type: ignore[arg-type]
+        # The fingerprint knows a large file only by its size and date. The program of a container names its image.
+        if not request.container:
+            self.identity = digest("draft", self.identity, *(_hash_file(one.source) for one in template.local_files))
         for file in files:
             self._require_room(file)
         self.names = [self._name_run(file) for file in files]
@@ -133,11 +136,7 @@ class FileDrafts:
         return self.template.origin.renamed if self.template.origin else ()
 
     def _name_run(self, file: EachFile) -> str:
-        try:
-            with open(file.name, "rb") as stream:
-                content = hashlib.file_digest(stream, "sha256").digest()
-        except OSError as fault:
-            raise UnreadableFile(f"{file.name}: {fault.strerror}", field="each", fix="make it readable") from None
+        content = _hash_file(file.name)
         return digest("draft", self.identity, file.local.path.encode(), content).hex()
 
     def draft(self, places: Sequence[int]) -> Draft:
@@ -205,6 +204,14 @@ class FileDrafts:
             said = f"{min(others)} has changed meanwhile, or is needed only for {file.name}"
             raise UnsentFiles(said, field="each", fix="pass it with --file, and run the command again")
         return draft
+
+
+def _hash_file(name: str) -> bytes:
+    try:
+        with open(name, "rb") as stream:
+            return hashlib.file_digest(stream, "sha256").digest()
+    except OSError as fault:
+        raise UnreadableFile(f"{name}: {fault.strerror}", field="each", fix="make it readable") from None
 
 
 def _list_own_files(draft: Draft) -> set[RunFile | LocalFile]:

@@ -94,7 +94,8 @@ class FileResults:
             raise
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
-        is_done = error is None and len(written) == len(saved)
+        # If another file has kept the result from its place, the next command must not call that file unchanged.
+        is_done = error is None and not any(file.how in ("withheld", "beside") for file in saved)
         self._journal.add(SavedRun(folder, self._drafts.names[place] if is_done else "", stamps, paid_micro))
         self.saved += saved
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b""), error, job)

@@ -10,8 +10,11 @@ from tests.support.wide_modules import large_module
 import quorate.proofs as qp
 from quorate.client.drafting.bytecode import applied
 from quorate.client.proofs.prove import plan
-from quorate.errors import NotProvable, ProofTooLong
+from quorate.errors import MalformedModule, NotProvable, ProofTooLong
 from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
+from quorate.execute.wasm.admission import validate
+from quorate.execute.wasm.sections import MAGIC, sections_of
+from quorate.execute.wasm.settings import SETTINGS
 from quorate.language.host import Call
 from quorate.language.opcodes import Trap
 from quorate.model.codec import decode, encode
@@ -73,6 +76,31 @@ def test_a_valid_module_with_a_newer_feature_and_a_component_are_not_called_dama
     for text, named in ((atomic, "the module is valid, .* threads"), ("(component)", "a component")):
         with pytest.raises(NotProvable, match=named):
             qp.make(wasm(text), "f", {})
+
+
+@pytest.mark.parametrize(
+    ("text", "short", "long"),
+    [
+        ("(table 1 funcref) (elem funcref (ref.null func)) (elem (i32.const 0) $f)", "0570", "056370"),
+        ('(import "a" "b" (global funcref)) (import "a" "c" (func)) (table 1 funcref)', "01620370", "0162036370"),
+    ],
+)
+def test_a_type_in_its_long_encoding_cannot_shift_what_the_translation_reads(text, short, long):
+    module = wasm(f'(module {text} (func $f (export "f") (if (i32.const 0) (then (call_indirect (i32.const 0))))))')
+    qp.make(module, "f", {})
+    parts = [MAGIC]
+    for number, (start, end) in sections_of(module).items():
+        content = module[start:end].replace(bytes.fromhex(short), bytes.fromhex(long))
+        parts.append(bytes([number, len(content)]) + content)
+    validate(b"".join(parts), SETTINGS)
+    with pytest.raises((NotProvable, MalformedModule)):
+        qp.make(b"".join(parts), "f", {})
+
+
+def test_a_module_that_may_fail_to_instantiate_has_no_proof():
+    table = "(table 1 funcref) (elem (offset (i32.add (i32.const 5) (i32.const 5))) $f)"
+    with pytest.raises(NotProvable, match="computed values"):
+        qp.make(wasm(f'(module {table} (func $f (export "f") (result i64) (i64.const 7)))'), "f", {})
 
 
 def test_a_proof_that_cuts_such_a_run_short_is_invalid():

@@ -12,6 +12,7 @@ from quorate.execute.wasm import sections
 from quorate.execute.wasm.admission import validate
 from quorate.execute.wasm.sections import VALUE_TYPES, FunctionType, Reader
 from quorate.execute.wasm.settings import SECOND_FEATURES, SETTINGS
+from quorate.model.program import SECOND_ENGINE
 from quorate.model.units import KIB, MIB
 
 MODULE_BYTES_MAX: Final = 32 * MIB
@@ -27,6 +28,7 @@ NULL: Final = -1
 _FIXED_OPERAND: Final = {0x43: 4, 0x44: 8}
 _VECTOR: Final = 0xFD
 _PASSIVE, _WITH_INDEX, _WITH_EXPRESSIONS = 1, 2, 4
+_FUNCTION_INDEXES: Final = 0
 
 
 class ModuleGlobal(NamedTuple):
@@ -81,6 +83,11 @@ def _name_map(reader: Reader) -> dict[int, str]:
     return {reader.number(): reader.text() for _ in range(reader.count())}
 
 
+def _unreadable(what: str) -> NotProvable:
+    fix = "link it statically with rustc or clang, or run it as a job with --proof quorum"
+    return NotProvable(f"the module has {what}, which proofs do not support", field="module", fix=fix)
+
+
 def _validate(module: bytes) -> None:
     """Raise MalformedModule for an invalid module, and NotProvable for one with features that cannot be decoded."""
     try:
@@ -121,6 +128,10 @@ class ValidModule:
         self._sections = sections.sections_of(data)
         _validate(data)
         self.outline = sections.outline(data)
+        # wasmtime also accepts a reference type in two bytes. Read as one, it would shift all that follows, and an
+        # author could make the translation see other functions than any engine does.
+        if self.outline.imports != sections.outline(data, SECOND_ENGINE).imports:
+            raise _unreadable("an import whose type has the long encoding")
         self.imported_functions = [item for item in self.outline.imports if item.kind == "func"]
         self.memory_bytes = self.outline.memory_pages_min * PAGE_BYTES
 
@@ -133,6 +144,8 @@ class ValidModule:
             reader = Reader(self.data, *self._sections[section])
             for _ in range(reader.count()):
                 yield reader
+            if reader.at != reader.end:
+                raise _unreadable("a section in an unusual encoding")
 
     @cached_property
     def types(self) -> tuple[FunctionType, ...]:
@@ -164,7 +177,7 @@ class ValidModule:
         return found
 
     def tables(self) -> dict[int, dict[int, int]]:
-        """Return the function at each position of each table. A table that is imported or computed is left out."""
+        """Return the function at each position of each table. An imported table is left out."""
         imported = sum(item.kind == "table" for item in self.outline.imports)
         sizes = {}
         for index, reader in enumerate(self._items(sections.TABLE), imported):
@@ -175,18 +188,17 @@ class ValidModule:
             mode = reader.number()
             index = reader.number() if mode & (_PASSIVE | _WITH_INDEX) == _WITH_INDEX else 0
             offset = None if mode & _PASSIVE else _constant(reader)
-            if mode & (_PASSIVE | _WITH_INDEX):
-                reader.byte()
+            if mode & (_PASSIVE | _WITH_INDEX) and reader.byte() not in (_FUNCTION_INDEXES, *VALUE_TYPES):
+                raise _unreadable("an element segment whose type has the long encoding")
             read = _constant if mode & _WITH_EXPRESSIONS else Reader.number
             entries = [read(reader) for _ in range(reader.count())]
             if mode & _PASSIVE or index not in tables:
                 continue
             if offset is None or None in entries:
-                del tables[index]
-            elif 0 <= offset <= sizes[index] - len(entries):
-                tables[index].update(enumerate(cast("list[int]", entries), offset))
-            else:
+                raise _unreadable("an element segment with computed values")
+            if not 0 <= offset <= sizes[index] - len(entries):
                 raise MalformedModule("an element segment is outside the module's table", field="module")
+            tables[index].update(enumerate(cast("list[int]", entries), offset))
         return tables
 
     @property
