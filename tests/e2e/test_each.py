@@ -21,6 +21,8 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.client.blocking import Quorate
 from quorate.client.each import file_drafts, file_results, file_runs
+from quorate.client.functions.map_journal import MapJournal
+from quorate.client.keys.keyring import keyring_of
 from quorate.execute.engine import Limits, Task
 from quorate.execute.own_files import build_element_task
 from quorate.node.deployment.localnet import Switches
@@ -202,6 +204,28 @@ def test_a_shared_large_file_counts_by_its_content(run):
         write({"a.txt": "a", "shared.dat": content})
         os.utime("shared.dat", (0, 0))
         assert list(list_jobs(run("--each a.txt --here --data shared.dat show.wat"))) == ["a.txt"]
+    Path("shared.dat").touch()
+    assert list_jobs(run("--each a.txt --here --data shared.dat show.wat")) == {}
+
+
+def test_jobs_are_taken_up_while_another_command_runs_the_same_program(run, network):
+    write({"a.txt": "a"})
+    run("--each a.txt show.wat")
+    with contextlib.ExitStack() as stack:
+        for path in (keyring_of(network.home).folder / "maps").glob("*.each"):
+            stack.enter_context(MapJournal(path).writing())
+        assert run("--each a.txt --out other show.wat")["paid_micro"] == 0
+
+
+def test_a_budget_that_suffices_is_not_split_so_that_a_dear_run_fails(run):
+    busy = (
+        "(loop (br_if 0 (i32.lt_u (local.tee $size (i32.add (local.get $size) (i32.const 1))) (i32.const 99999999))))"
+    )
+    source = Path("show.wat").read_text().replace("(then (call $exit (i32.const 3)))", f"(then {busy})")
+    write({"show.wat": source, "dear.txt": "!!!", "a.txt": "a", "b.txt": "b"})
+    price = run("--each '*.txt' --out trial --env A=1 show.wat")["paid_micro"]
+    assert run(f"--each '*.txt' --budget {3 * price // 2} show.wat")["state"] == "completed"
+    assert "a higher --budget" in str(run(f"--each dear.txt --env A=2 --budget {price // 2} show.wat", 51))
 
 
 def test_no_result_is_recorded_for_a_file_that_changes_meanwhile(run, monkeypatch):

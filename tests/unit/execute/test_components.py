@@ -208,7 +208,7 @@ def test_what_was_not_given_ends_the_run(word: str, call: str) -> None:
         ("(call $exit (i32.const 2))", RunStatus.ABORTED),
         ("(call $arguments (i32.const 1))", RunStatus.ABORTED),
         ("(call $poll (i32.const 0) (i32.const 0) (i32.const 0))", RunStatus.ABORTED),
-        ("(call $random (i64.const -1) (i32.const 0))", RunStatus.MEMORY_LIMIT),
+        ("(call $random (i64.const -1) (i32.const 0))", RunStatus.ABORTED),
     ],
 )
 def test_a_trap_is_a_vote_with_a_small_bill(code: str, status: RunStatus) -> None:
@@ -250,9 +250,7 @@ def test_host_calls_use_up_the_fuel() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("count", "status"), [(HANDLES_MAX, RunStatus.SUCCESS), (HANDLES_MAX + 1, RunStatus.MEMORY_LIMIT)]
-)
+@pytest.mark.parametrize(("count", "status"), [(HANDLES_MAX, RunStatus.SUCCESS), (HANDLES_MAX + 1, RunStatus.ABORTED)])
 def test_handles_are_limited(count: int, status: RunStatus) -> None:
     again = f"(br_if 0 (i32.ne (local.tee $a (i32.add (local.get $a) (i32.const 1))) (i32.const {count})))"
     assert (
@@ -264,7 +262,7 @@ def test_handles_are_limited(count: int, status: RunStatus) -> None:
 def test_a_list_that_the_engine_cannot_pass_is_a_vote() -> None:
     assert run(command(print_bytes(2 * MIB, at=65_536), pages=128)).output == bytes(2 * MIB)
     ended = run(command(print_bytes(8 * MIB), pages=128))
-    assert ended.status is RunStatus.MEMORY_LIMIT
+    assert ended.status is RunStatus.ABORTED
     assert b"in one call" in ended.log
 
 

@@ -51,7 +51,8 @@ def linked(program: Program, outline: Outline, dependencies: Mapping[Digest, byt
     """The program with its dependencies. Raises a UserError if they do not fit together."""
     outlines = {digest: outline_of(code, "dependency") for digest, code in dependencies.items()}
     link_order(program.digest, outline, outlines)
-    inspect_together((outline, *outlines.values()))
+    if outlines:
+        inspect_together((outline, *outlines.values()))
     engine = max(found.engine for found in (outline, *outlines.values()))
     return msgspec.structs.replace(program, dependencies=tuple(sorted(dependencies)), engine=engine)
 

@@ -108,10 +108,11 @@ class FileDrafts:
         self._arrays: dict[int, Draft] = {}
         # Neither money nor patience changes a result, so more of them must not repeat the finished runs.
         timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1)
-        self.identity = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0).fingerprint  # type: ignore[arg-type]
-        # The fingerprint knows a large file only by its size and date. The program of a container names its image.
-        if not request.container:
-            self.identity = digest("draft", self.identity, *(_hash_file(one.source) for one in template.local_files))
+        plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
+        # Large files count by their content, and not by their dates. The program of a container names its image.
+        large = () if request.container else template.local_files
+        contents = (one.path.encode() + _hash_file(one.source) for one in large)
+        self.identity = digest("draft", plain.fingerprint, *contents)
         for file in files:
             self._require_room(file)
         self.names = [self._name_run(file) for file in files]

@@ -44,6 +44,8 @@ ARRAY_FILES_MAX = 64
 ARRAY_FUEL = 2**35
 ARRAY_BYTES = 16 * MIB
 """An array is meant to compute for a few seconds, and to have files and results of at most this size."""
+PRICE_MARGIN = 16
+"""A share of the budget also limits a job's fuel. So it covers a run that is this much dearer than any so far."""
 SHARED_LIMITS: dict[str, str] = {RunStatus.OUT_OF_FUEL: "fuel", RunStatus.OUTPUT_LIMIT: "output_bytes"}
 """The elements of an array share these limits, unless the user has named them."""
 
@@ -82,6 +84,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._allows_arrays = kind_of(drafts.template.program).is_module and has_room and not drafts.template.privacy
         self._array_files = 0
         """How many runs like the last ones fit into an array. It is 0 until one has succeeded."""
+        self._dearest_micro = 0
         self._alone: set[int] = set()
         self._noted: set[str] = set()
         self._waits_for_payment = True
@@ -113,7 +116,9 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         """Run the files as jobs, which together cost at most the budget. `announce` is called before the first."""
         self._budget_micro = budget_micro
         self._announce = announce
-        self._journal = MapJournal(keyring_of(home_folder()).folder / "maps" / f"{self._drafts.identity.hex()}.each")
+        # Commands in other directories may run the same program meanwhile, and note their jobs in this journal.
+        path = keyring_of(home_folder()).folder / "maps" / f"{self._drafts.identity.hex()}.each"
+        self._journal = MapJournal(path, is_shared=True)
         providers = []
         with contextlib.suppress(errors.UserError):  # a token may lack the scope
             providers = self._find_ready_providers(compute)
@@ -190,8 +195,9 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
             self._running_max = min(RUNNING_MAX, max(self._running_max, sum(self._slots) // replicas))
         if self._budget_micro is not None:
             jobs = max(1, min(-(-len(self._waiting) // len(places)), self._running_max - len(self.running)))
-            share_micro = max(1, (self._budget_micro - self._sum_bound_micro()) // jobs)
-            draft = replace(draft, budget_micro=MicroCredits(share_micro))
+            left_micro = self._budget_micro - self._sum_bound_micro()
+            share_micro = min(left_micro, max(left_micro // jobs, self._find_least_share_micro()))
+            draft = replace(draft, budget_micro=MicroCredits(max(1, share_micro)))
         fitted = compute.fit(draft)
         if fitted.quote.error == errors.UnaffordableJob.__name__ and self._budget_micro is not None:
             said = "the budget, which is for all files together, does not cover the next job"
@@ -200,7 +206,15 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
             raise error_named(fitted.quote.error, fitted.quote.detail)
         return fitted
 
+    def _find_least_share_micro(self) -> int:
+        """Return the part of the budget that a job needs. Until a price is known, that is all of it."""
+        return PRICE_MARGIN * self._dearest_micro or self._budget_micro or 0
+
     def _start(self, compute: Quorate) -> StartedFiles | None:
+        if self.running and self._budget_micro is not None:
+            left_micro = self._budget_micro - self._sum_bound_micro()
+            if left_micro < self._find_least_share_micro():
+                return None
         places = self._group()
         fitted = None
         if len(places) > 1:
@@ -238,7 +252,11 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._observe(elements, result.outcome.accepted.fuel_bucket)
 
         def explain(element: Element, log: bytes) -> errors.QuorateError | None:
-            return bad_end(view, compute.genesis.caps.limits, (element,), log, started.draft.origin)
+            error = bad_end(view, compute.genesis.caps.limits, (element,), log, started.draft.origin)
+            has_bought_fuel = self._budget_micro is not None and "fuel" in started.draft.left_open
+            if error and element.status == RunStatus.OUT_OF_FUEL and has_bought_fuel:
+                error.fix = "run it again with a higher --budget"
+            return error
 
         return self._keep(started, elements, logs, explain, result.paid_micro)
 
@@ -283,6 +301,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
 
     def _add_price(self, started: StartedFiles, price_micro: int) -> None:
         super()._add_price(started, price_micro)
+        self._dearest_micro = max(self._dearest_micro, price_micro)
         if started.resumed:
             self._results.earlier_micro += price_micro
         else:

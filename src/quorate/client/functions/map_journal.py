@@ -40,10 +40,11 @@ _Entry = TypeVar("_Entry", bound=_OfPart)
 class Journal(Generic[_Entry]):
     """A file with a line for each entry. `earlier` has the last entry of each part that an earlier run has written.
 
-    Journals in the same directory are removed if nobody has written to them for `kept_s`.
+    Journals in the same directory are removed if nobody has written to them for `kept_s`. Unless the journal
+    `is_shared`, it reads as empty while another process writes to it: an equal map keeps its jobs to itself.
     """
 
-    def __init__(self, path: Path, entry_type: type[_Entry], kept_s: int) -> None:
+    def __init__(self, path: Path, entry_type: type[_Entry], kept_s: int, *, is_shared: bool = False) -> None:
         self._path = path
         self._unwritten: list[_Entry] = []
         self._file: BinaryIO | None = None
@@ -52,17 +53,17 @@ class Journal(Generic[_Entry]):
             with contextlib.suppress(FileNotFoundError):
                 if other.stat().st_mtime < time.time() - kept_s:
                     other.unlink()
-        for line in self._abandoned_lines():
+        for line in self._read_lines(is_shared=is_shared):
             with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):  # a kill may cut a line
                 entry = msgspec.json.decode(line, type=entry_type)
                 self.earlier[entry.part] = entry
 
-    def _abandoned_lines(self) -> list[bytes]:
-        """An equal map that somebody waits for keeps its jobs to itself."""
+    def _read_lines(self, *, is_shared: bool) -> list[bytes]:
         import fcntl
 
         with contextlib.suppress(FileNotFoundError, BlockingIOError), self._path.open("rb") as file:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if not is_shared:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             return file.readlines()
         return []
 
@@ -100,5 +101,5 @@ class Journal(Generic[_Entry]):
 class MapJournal(Journal[JournalEntry]):
     """The jobs that were submitted."""
 
-    def __init__(self, path: Path) -> None:
-        super().__init__(path, JournalEntry, KEPT_S)
+    def __init__(self, path: Path, *, is_shared: bool = False) -> None:
+        super().__init__(path, JournalEntry, KEPT_S, is_shared=is_shared)

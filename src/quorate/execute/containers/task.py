@@ -21,7 +21,7 @@ INLINE_BYTES_MAX, INLINE_UNPACKED_BYTES_MAX, INLINE_ENTRIES_MAX = 128 * MIB, 102
 """An image within these limits of release 0.5.0 is the job's program. Any other is large, and travels as a data set."""
 NEEDS_NEWER_PROVIDERS = (
     "an image above 128 MiB, or above 1 GiB unpacked, needs providers of release 0.6.0 that run containers for its "
-    "processor; upgrade them, pass --here, or use a smaller image"
+    "processor; have such providers start with --containers, pass --here, or use a smaller image"
 )
 UNPACKED_BYTES_PER_MS = 1_000
 """The slowest unpacking that the timeouts allow for."""

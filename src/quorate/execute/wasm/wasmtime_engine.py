@@ -96,7 +96,7 @@ _TRAPS = {
     "ATOMIC_WAIT_NON_SHARED_MEMORY": RunStatus.NOT_GIVEN,
     "UNCAUGHT_EXCEPTION": RunStatus.UNCAUGHT_EXCEPTION,
     BROKEN_RULE: RunStatus.ABORTED,
-    OVERSIZED_CALL: RunStatus.MEMORY_LIMIT,
+    OVERSIZED_CALL: RunStatus.ABORTED,
 }
 _REMARKS = {
     "NULL_REFERENCE": "the program used a null reference",

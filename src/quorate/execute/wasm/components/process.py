@@ -32,7 +32,7 @@ def _environment(session: ComponentSession) -> list[tuple[str, ...]]:
 def _random_bytes(session: ComponentSession, size: int) -> bytes:
     if size > PIECE_BYTES:
         reason = f"the program asked for {size:,} random bytes in one call; ask for at most {PIECE_BYTES:,} at a time"
-        raise GuestStopped(RunStatus.MEMORY_LIMIT, reason)
+        raise GuestStopped(RunStatus.ABORTED, reason)
     process.random_get(session, RESULT, size)
     return session.result[:size]
 

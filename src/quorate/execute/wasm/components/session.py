@@ -63,7 +63,7 @@ class ComponentSession(WasiSession):
         """Keep `resource` until it is removed, and return its number."""
         if len(self.resources) >= HANDLES_MAX:
             reason = f"the program held more than {HANDLES_MAX:,} handles of WASI; drop each handle after its use"
-            raise GuestStopped(RunStatus.MEMORY_LIMIT, reason)
+            raise GuestStopped(RunStatus.ABORTED, reason)
         number = self._free_numbers.pop() if self._free_numbers else len(self.resources)
         self.resources[number] = resource
         return number
