@@ -199,6 +199,18 @@ def test_a_large_file_of_a_module_is_a_data_set(run, monkeypatch):
     assert read_printed("elements/a")[:-8] == b"a.txt\0" + b"x" * 100
 
 
+@pytest.mark.parametrize("place", ["", "--here"])
+def test_a_single_run_that_fails_gets_the_files_that_its_arguments_name(run, place):
+    write({"design.json": "content", ".hidden": "secret"})
+    run(f"{place} show.wat -- design.json")
+    run(f"{place} --exit-code show.wat -- .hidden", 9)
+    run("--public --exit-code show.wat -- design.json", 9)
+    run("--each '*.json' --out each show.wat -- {} design.json")
+    write({"other.txt": "other"})
+    run("--each '*.txt' show.wat -- {} design.json")
+    assert read_printed("elements/other")[:-8] == b"design.json\0content"
+
+
 def test_a_shared_large_file_counts_by_its_content(run):
     for content in ("one", "two"):
         write({"a.txt": "a", "shared.dat": content})

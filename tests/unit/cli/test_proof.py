@@ -358,6 +358,14 @@ def test_a_webassembly_function_is_proved(run: Cli) -> None:
     assert run("verify", "low.proof", "--program", "m.wat").out.startswith("invalid: function: ")
 
 
+def test_an_unsigned_argument_is_refused_and_not_proved_to_trap(run: Cli) -> None:
+    Path("m.wat").write_text('(module (func (export "f") (param i32) (result i32) (local.get 0)))')
+    for option in ("--arg", "--secret"):
+        done = run("proof", "make", "m.wat", "f", option, "p0=4000000000", "--out", "u.proof")
+        assert ("minus 4294967296" in done.err, "4000000000" in done.err) == (True, False)
+    assert not Path("u.proof").exists()
+
+
 def accuracy_is_proved(cases: int, right: int) -> None:
     model, shown = qp.commit({"model": INVENT["model"]()}), {"cases": INVENT["cases"](cases), "bar": right}
     proof = qp.make(EXAMPLES / "accuracy.py", "at_least", shown, model)

@@ -13,7 +13,7 @@ from typing import Any
 
 from quorate import errors
 from quorate.cli.jobs import run_summary
-from quorate.cli.jobs.job_draft import is_proved, request_of, tier_asked, with_options
+from quorate.cli.jobs.job_draft import is_proved, list_named_files, request_of, tier_asked, with_options
 from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
 from quorate.cli.jobs.run_here import forced_here, is_on_own_server
 from quorate.cli.options.bundle_options import RunResultOptions
@@ -103,6 +103,8 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
         raise errors.ContradictoryOptions(said, field="each", fix="pass that input with --file, or add < /dev/null")
     if not any(PLACEHOLDER in word for word in request.arguments):
         request = dataclasses.replace(request, arguments=[*request.arguments, PLACEHOLDER])
+    if not (is_script or request.container or request.files or request.data):
+        request = dataclasses.replace(request, files=list_named_files(options, ["", *request.arguments]))
     if is_script:  # as on this machine, and so that all files get the same runtime
         request = dataclasses.replace(request, runtime=request.runtime or NATIVE)
     named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
@@ -178,6 +180,8 @@ def _report(
         parts = [f"{len(drafts.files) - len(failed):,} of {render.plural(len(drafts.files), 'file')}"]
         if unchanged := len(drafts.files) - len(endings):
             parts.append(f"{unchanged:,} unchanged")
+        if results.removed_count:
+            parts.append(f"removed {render.plural(results.removed_count, 'earlier result')} of failed runs")
         parts += _describe_cost(drafts, results, runs, elapsed_ms)
         render.note_field("done", "; ".join((*parts, *run_summary.files_parts(results.saved, "adding"))))
     if error:

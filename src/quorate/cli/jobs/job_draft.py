@@ -299,7 +299,13 @@ def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Seq
 
 def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:
     """Return the files under the current directory that a sealed container's command names, as in `-- tool in.svg`."""
-    if not options.container or options.dir or options.public:
+    return list_named_files(options, command) if options.container else []
+
+
+def list_named_files(options: JobOptions, command: Sequence[str]) -> list[str]:
+    """Return the visible files under the current directory that a command names, if its job is sealed and has no
+    --dir."""
+    if options.dir or not tier_asked(options).wraps_keys:
         return []
     paths = {word.removeprefix("./") for place, word in enumerate(command) if place or "/" in word}
     visible = (path for path in sorted(paths) if not path_fault(path) and "/." not in f"/{path}")

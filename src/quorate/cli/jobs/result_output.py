@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -49,6 +49,7 @@ class Destination(NamedTuple):
     """Says where the program's files and standard output go. None means the default place.
 
     With `exit_code`, the command exits with the program's exit code. Without `saves_files`, no files are saved.
+    `on_failure` is called if the program has exited with an error or has panicked, before its result is delivered.
     """
 
     folder: Path | None = None
@@ -56,6 +57,13 @@ class Destination(NamedTuple):
     exit_code: bool = False
     on_unsent: OnUnsent | None = None
     saves_files: bool = True
+    on_failure: Callable[[], None] | None = None
+
+    def require_complete(self, record: RunRecord, parts: Sequence[Element]) -> None:
+        """Raise RunAgain or a UserError if the run may have lacked files."""
+        record.require_complete(self.on_unsent)
+        if self.on_failure and any(part.status in (RunStatus.NONZERO_EXIT, RunStatus.UNREACHABLE) for part in parts):
+            self.on_failure()
 
 
 def destination(out: Path | None, *, older: bool = False) -> Destination:
@@ -129,7 +137,7 @@ async def write_result(
         view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
-    record.require_complete(where.on_unsent)
+    where.require_complete(record, parts)
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log, origin)
     facts = _trust_as_data(found, view) | record.as_data()

@@ -6,7 +6,8 @@ import contextlib
 import dataclasses
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
@@ -29,6 +30,7 @@ from quorate.cli.terminal.foreground import with_client
 from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.market.amount_formatting import in_credits
 from quorate.node.home import has_no_user, home_path
@@ -213,7 +215,8 @@ def _run_until_complete(
     with _reporting_cost(reruns, is_free=here):
         while True:
             # A key names one job, so there is no second one with more files.
-            where = where._replace(on_unsent=None if key else draft.on_unsent)
+            if not key:
+                where = where._replace(on_unsent=draft.on_unsent, on_failure=_find_rerun_with_files(draft, options))
             try:
                 return once()
             except RunAgain as again:
@@ -224,6 +227,31 @@ def _run_until_complete(
             if live:
                 live.again()
             draft = with_options(builder_of(request), options, request)
+
+
+def _find_rerun_with_files(draft: Draft, options: JobOptions) -> Callable[[], None] | None:
+    """Return a function that raises RunAgain with the files that the arguments of a WASI command name, if it has none.
+
+    They are not sent at once, because an argument may name the output of an earlier run. That file would then change
+    the program's random numbers, and so the result of a command that is only repeated.
+    """
+    from quorate.cli.jobs.job_draft import list_named_files
+    from quorate.client.drafting.unsent_files import RunAgain
+    from quorate.execute.kinds import kind_of
+
+    if not (
+        kind_of(draft.program).is_module and "files" in draft.program.given and isinstance(draft.on_unsent, partial)
+    ):
+        return None
+    request = draft.on_unsent.args[0]
+    named = list_named_files(options, ["", *request.arguments])
+    if not named or request.files or request.data or options.resume:
+        return None
+
+    def run_again() -> None:
+        raise RunAgain(dataclasses.replace(request, files=named), f"{some(named)}, which its arguments name")
+
+    return run_again
 
 
 @contextlib.contextmanager

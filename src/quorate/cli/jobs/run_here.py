@@ -170,7 +170,7 @@ def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptio
             )
             raise JobFailed(said, field="job", fix="run it again with --runtime native")
     with contextlib.closing(run.ran):
-        RunRecord(run.draft.origin, run.ran.elements).require_complete(where.on_unsent)
+        where.require_complete(RunRecord(run.draft.origin, run.ran.elements), run.ran.elements)
         return hand_out(run, where, output, live)
 
 

@@ -140,6 +140,8 @@ def _places(program: Path, out: Path | None, planned: PlannedProof, opening: Pat
     """Where proof and bytecode go. A wrong place is refused before the slow part."""
     path = out or Path(f"{program.stem}.proof")
     bytecode = path.parent / f"{program.stem}.mhb" if planned.program.is_built else None
+    if planned.program.translation and not planned.program.translation.is_whole:
+        bytecode = path.with_suffix(".mhb")  # it depends on the arguments, so each proof needs its own
     require_place(path)
     if path.exists() and (not path.is_file() or os.path.samestat(path.stat(), os.fstat(1))):
         raise errors.InvalidField(

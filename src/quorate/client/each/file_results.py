@@ -52,6 +52,8 @@ class FileResults:
         self.saved: list[SavedFile] = []
         self.earlier_micro = 0
         """What the results that were there already have cost."""
+        self.removed_count = 0
+        """How many earlier files have made way for runs that failed."""
         self._drafts = drafts
         self._out = out
         self._journal = journal
@@ -85,8 +87,11 @@ class FileResults:
             printed += ".stdout"
         if element.written:
             files[printed] = element.written
-        for path in self._list_intact(self._journal.earlier.get(folder, SavedRun(folder))):
+        earlier = self._journal.earlier.get(folder, SavedRun(folder))
+        for path in self._list_intact(earlier):
             path.unlink()
+            if error and earlier.name:
+                self.removed_count += 1
         try:
             saved = save_files(files, self._out)
         except (DiskFull, InvalidField) as fault:

@@ -41,9 +41,8 @@ def value_for(name: str, given: int | bytes | str, *, takes_bytes: bool) -> Argu
     elif isinstance(given, str) and _NUMBER.fullmatch(digits := TRUTH_VALUES.get(given.lower(), given)):
         given = int(digits)
     if not takes_bytes and not isinstance(given, int):
-        raise WrongArguments(
-            "the value is not an integer", field=name, limit="-2^63 to 2^63 - 1", fix="write only digits"
-        )
+        fix = "write only digits, and an unsigned number from 2^63 on as that number minus 2^64"
+        raise WrongArguments("the value is not an integer", field=name, limit="-2^63 to 2^63 - 1", fix=fix)
     check_arguments(name, [(name, takes_bytes)], [given])  # type: ignore[list-item]
     return given if isinstance(given, bytes) else int(given)
 

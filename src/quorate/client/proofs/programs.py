@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
 
-from quorate.errors import BadContract, UnreadableFile
+from quorate.errors import BadContract, UnreadableFile, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.files.saved_text import decode_text, read_bytes
 from quorate.files.tilde import expanded
@@ -39,13 +39,17 @@ class ProvableProgram(NamedTuple):
     def for_run(self, arguments: Sequence[Argument], hidden: Collection[str]) -> ProvableProgram:
         """Return the program for a call whose `hidden` parameters must not show. It differs only for a large module.
 
-        Raises NotProvable or ProofTooLong if the run of a module cannot be proved.
+        Raises NotProvable or ProofTooLong if the run of a module cannot be proved, and WrongArguments.
         """
         if self.translation is None:
             return self
         numbers = cast("Sequence[int]", arguments)
         parameters = self.contract.binary.exports[0].parameters
         shown = [None if name in hidden else number for (name, _), number in zip(parameters, numbers, strict=True)]
+        for (name, _), number, kind in zip(parameters, numbers, self.translation.parameter_types, strict=True):
+            if kind == "i32" and not -(2**31) <= number < 2**31:  # the message must not show a hidden value
+                fix = "give an unsigned number from 2^31 on as that number minus 4294967296"
+                raise WrongArguments("the value does not fit an i32", field=name, limit="-2^31 to 2^31 - 1", fix=fix)
         binary = self.translation.for_run(numbers, shown)
         return self if binary == self.binary else self._replace(binary=binary, contract=load(binary))
 

@@ -250,6 +250,8 @@ class _Reading:
         # Only the plain translation can end like this. Released versions made such proofs, so they stay valid.
         if program.translation is not None and self.statement.trap in _LIMITS_OF_THE_MACHINE:
             self.notes.append("this trap is a limit of proofs; in another engine the module may end otherwise")
+        if program.translation is not None and (self.statement.trap, self.statement.code) == (Trap.ABORTED, 1):
+            self.notes.append("code 1 means that an argument does not fit an i32, so the module has not run")
         return self._same_program(binary, name_of(source, "yours"))
 
     def _same_program(self, binary: bytes, name: str) -> bytes:

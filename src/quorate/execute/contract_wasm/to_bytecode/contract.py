@@ -104,6 +104,7 @@ class ModuleTranslation:
 
     def __init__(self, module: bytes, function: str) -> None:
         self._export = find_exported(ValidModule(module), function)
+        self.parameter_types = self._export.signature.params
         self._selection: _Selection | None = None
         binary = translate_plain(self._export)
         if binary is None:

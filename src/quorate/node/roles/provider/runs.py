@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from quorate.crypto.sealing import InputSecret, sealed_bytes
 from quorate.enclave.messages import RunSealed
-from quorate.errors import BadCommitment, BadSeal, MalformedBytes, QuotaReached, TooLarge, UserError
+from quorate.errors import BadCommitment, BadSeal, MalformedBytes, MalformedModule, QuotaReached, TooLarge, UserError
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Glimpse, Module
 from quorate.execute.kind import Guest, ProgramKind, guest_of
@@ -335,4 +335,6 @@ def named(fault: Exception) -> str:
     """A refusal as a text for the requester's side."""
     if isinstance(fault, QuotaReached):
         return fault.message
+    if isinstance(fault, MalformedModule):  # its text may quote a sealed module
+        return f"MalformedModule {fault.field}; fix: the file is invalid, and quorate run --here says why"[:120]
     return f"{type(fault).__name__} {getattr(fault, 'field', '')}".rstrip()[:120]

@@ -299,7 +299,7 @@ def run(
         declared = contract_of(program)
         context = inputs.context_of(declared.program, self_id, sender, epoch, balance)
         if balance is None and b"mehr_transfer" in program:
-            render.note("the contract has no money to pay out; --balance gives it some")
+            render.note("the contract has no money; --deposit and --balance give it some")
         call = Call(function, inputs.arguments_of(function_named(declared.functions, function), arg), cycles)
         outcome = run_contract(program, call, before, context.with_deposit(deposit))
         advice = "only a deployed contract can read other accounts"
