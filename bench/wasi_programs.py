@@ -35,8 +35,8 @@ ast.unparse(ast.parse(""))  # a component has only the modules that were importe
 class Run(exports.Run):
     def run(self):
         data = sys.stdin.buffer.read()
-        sys.stdout.buffer.write(ast.unparse(ast.parse(data)).encode() if data.startswith(b"def") else data)
-        sys.stdout.flush()
+        with open(1, "wb", closefd=False) as output:  # sys.stdout is unbuffered here, and may write only a part
+            output.write(ast.unparse(ast.parse(data)).encode() if data.startswith(b"def") else data)
 """
 METHOD = (
     "From submission to the opened and paid result, at one provider. The peer counts fuel, and has wasmtime's own WASI "
