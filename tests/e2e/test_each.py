@@ -201,11 +201,14 @@ def test_a_large_file_of_a_module_is_a_data_set(run, monkeypatch):
 
 @pytest.mark.parametrize("place", ["", "--here"])
 def test_a_single_run_that_fails_gets_the_files_that_its_arguments_name(run, place):
-    write({"design.json": "content", ".hidden": "secret"})
+    write({"design.json": "content", ".hidden": "a", "id_rsa": "b", "people.csv": "c"})
+    write({"quorate.toml": 'withhold = ["people.csv"]'})
     run(f"{place} show.wat -- design.json")
-    run(f"{place} --exit-code show.wat -- .hidden", 9)
-    run("--public --exit-code show.wat -- design.json", 9)
-    run("--each '*.json' --out each show.wat -- {} design.json")
+    for name in (".hidden", "id_rsa", "people.csv"):
+        run(f"{place} show.wat -- {name}", 51)
+    run(f"{place} --exit-code show.wat -- design.json", 9)
+    for option in ("--public", "--budget 700"):
+        run(f"{option} show.wat -- design.json", 51)
     write({"other.txt": "other"})
     run("--each '*.txt' show.wat -- {} design.json")
     assert read_printed("elements/other")[:-8] == b"design.json\0content"

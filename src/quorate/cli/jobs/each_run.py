@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import os
 import time
@@ -13,7 +12,8 @@ from typing import Any
 
 from quorate import errors
 from quorate.cli.jobs import run_summary
-from quorate.cli.jobs.job_draft import is_proved, list_named_files, request_of, tier_asked, with_options
+from quorate.cli.jobs.job_draft import is_proved, request_of, tier_asked, with_options
+from quorate.cli.jobs.named_files import find_overlap, list_module_inputs, list_withheld
 from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
 from quorate.cli.jobs.run_here import forced_here, is_on_own_server
 from quorate.cli.options.bundle_options import RunResultOptions
@@ -30,13 +30,11 @@ from quorate.client.each.file_results import Ending, FileResults, open_results
 from quorate.client.each.file_runs import FileRuns
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.market.amount_formatting import in_credits
 from quorate.model.program import NATIVE
 from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.units import MicroCredits
 from quorate.node.home import has_no_user, home_path
-from quorate.publishing.decisions import read_decisions
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import is_step
 
@@ -103,13 +101,13 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
         raise errors.ContradictoryOptions(said, field="each", fix="pass that input with --file, or add < /dev/null")
     if not any(PLACEHOLDER in word for word in request.arguments):
         request = dataclasses.replace(request, arguments=[*request.arguments, PLACEHOLDER])
-    if not (is_script or request.container or request.files or request.data):
-        request = dataclasses.replace(request, files=list_named_files(options, ["", *request.arguments]))
+    if not (is_script or request.container or request.public or request.files or request.folders or request.data):
+        request = dataclasses.replace(request, files=list_module_inputs(request.arguments))
     if is_script:  # as on this machine, and so that all files get the same runtime
         request = dataclasses.replace(request, runtime=request.runtime or NATIVE)
     named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
     inputs = [program, *named, *(file.name for file in files)]
-    if inside := _find_overlap(inputs, [folder]):
+    if inside := find_overlap(inputs, [folder]):
         said = f"the input {inside} overlaps with {folder}/, which gets the results"
         raise errors.ContradictoryOptions(said, field="out", fix="pass --out a directory apart from the inputs")
     builder = builder_of(request)
@@ -124,25 +122,9 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
 
 
 def _refuse_withheld(inputs: Iterable[str | os.PathLike[str]]) -> None:
-    places = []
-    for folder in (Path.cwd(), *Path.cwd().parents):
-        if (folder / SAVED_COMMAND_FILE).exists():
-            with contextlib.chdir(folder):
-                decisions = read_decisions()
-            places += [folder / name for name in (*decisions.withheld, *decisions.private_outputs)]
-    if withheld := _find_overlap(inputs, places):
+    if withheld := find_overlap(inputs, list_withheld()):
         said = f"quorate.toml withholds {withheld} or a file in it, so it cannot go to providers"
         raise errors.PolicyRefused(said, field="each", fix="leave that file out, or run the command on this machine")
-
-
-def _find_overlap(inputs: Iterable[str | os.PathLike[str]], places: Sequence[str | Path]) -> str:
-    """Return the first input that is one of the places, lies in one, or contains one. Links are followed."""
-    tops = [os.path.join(os.path.realpath(place), "") for place in places]
-    for name in inputs:
-        real = os.path.join(os.path.realpath(name), "")
-        if any(real.startswith(top) or top.startswith(real) for top in tops):
-            return os.fspath(name)
-    return ""
 
 
 def _show_log(output: OutputOptions, text: str) -> None:

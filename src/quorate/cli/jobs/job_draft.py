@@ -17,6 +17,7 @@ from typing import Any, Literal
 import msgspec
 
 from quorate.cli.jobs.buy_options import give_way_to_buy
+from quorate.cli.jobs.named_files import list_named_files
 from quorate.cli.jobs.run_summary import FewNotes
 from quorate.cli.options.job_options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.options.usage_errors import WrongUsage
@@ -41,7 +42,6 @@ from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_labels import labels_of
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
-from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_called, tier_named
 from quorate.publishing.project_record import find_recorded_inputs
@@ -299,17 +299,7 @@ def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Seq
 
 def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:
     """Return the files under the current directory that a sealed container's command names, as in `-- tool in.svg`."""
-    return list_named_files(options, command) if options.container else []
-
-
-def list_named_files(options: JobOptions, command: Sequence[str]) -> list[str]:
-    """Return the visible files under the current directory that a command names, if its job is sealed and has no
-    --dir."""
-    if options.dir or not tier_asked(options).wraps_keys:
-        return []
-    paths = {word.removeprefix("./") for place, word in enumerate(command) if place or "/" in word}
-    visible = (path for path in sorted(paths) if not path_fault(path) and "/." not in f"/{path}")
-    return [path for path in visible if os.path.isfile(path) and os.path.realpath(path) == os.path.abspath(path)]
+    return list_named_files(command) if options.container and not (options.dir or options.public) else []
 
 
 def refuse_contradictions(options: JobOptions) -> None:

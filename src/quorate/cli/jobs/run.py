@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -216,7 +216,8 @@ def _run_until_complete(
         while True:
             # A key names one job, so there is no second one with more files.
             if not key:
-                where = where._replace(on_unsent=draft.on_unsent, on_failure=_find_rerun_with_files(draft, options))
+                on_failure = None if where.exit_code else partial(_run_again_with_named_files, draft, options)
+                where = where._replace(on_unsent=draft.on_unsent, on_failure=on_failure)
             try:
                 return once()
             except RunAgain as again:
@@ -229,29 +230,27 @@ def _run_until_complete(
             draft = with_options(builder_of(request), options, request)
 
 
-def _find_rerun_with_files(draft: Draft, options: JobOptions) -> Callable[[], None] | None:
-    """Return a function that raises RunAgain with the files that the arguments of a WASI command name, if it has none.
+def _run_again_with_named_files(draft: Draft, options: JobOptions) -> None:
+    """Raise RunAgain if a WASI command has failed without any files, although its arguments name some.
 
     They are not sent at once, because an argument may name the output of an earlier run. That file would then change
     the program's random numbers, and so the result of a command that is only repeated.
     """
-    from quorate.cli.jobs.job_draft import list_named_files
+    from quorate.cli.jobs.named_files import list_module_inputs
     from quorate.client.drafting.unsent_files import RunAgain
     from quorate.execute.kinds import kind_of
+    from quorate.model.job import INPUT_BYTES_MAX
 
-    if not (
-        kind_of(draft.program).is_module and "files" in draft.program.given and isinstance(draft.on_unsent, partial)
-    ):
-        return None
+    reads_files = kind_of(draft.program).is_module and "files" in draft.program.given
+    allows_second_job = not (options.budget or options.array or options.anonymous or options.buy or options.resume)
+    if not (reads_files and allows_second_job and isinstance(draft.on_unsent, partial)):
+        return
     request = draft.on_unsent.args[0]
-    named = list_named_files(options, ["", *request.arguments])
-    if not named or request.files or request.data or options.resume:
-        return None
-
-    def run_again() -> None:
+    if request.public or request.files or request.folders or request.data:
+        return
+    named = list_module_inputs(request.arguments)
+    if named and len(draft.input) + sum(map(os.path.getsize, named)) < INPUT_BYTES_MAX:
         raise RunAgain(dataclasses.replace(request, files=named), f"{some(named)}, which its arguments name")
-
-    return run_again
 
 
 @contextlib.contextmanager

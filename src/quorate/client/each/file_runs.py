@@ -300,6 +300,8 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         return super()._failed(started, fault)
 
     def _add_price(self, started: StartedFiles, price_micro: int) -> None:
+        if started.resumed:  # the files of that job whose results were saved are counted already
+            price_micro = price_micro * len(started.part.places) // started.draft.elements
         super()._add_price(started, price_micro)
         self._dearest_micro = max(self._dearest_micro, price_micro)
         if started.resumed:

@@ -1,0 +1,50 @@
+"""Finds the files that the arguments of a program name, and those that must not go to providers unasked."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from quorate.model.workspace import path_fault
+
+
+def list_named_files(command: Sequence[str]) -> list[str]:
+    """Return the visible files under the current directory that a command names, as in `tool in.svg`."""
+    paths = {word.removeprefix("./") for place, word in enumerate(command) if place or "/" in word}
+    visible = (path for path in sorted(paths) if not path_fault(path) and "/." not in f"/{path}")
+    return [path for path in visible if os.path.isfile(path) and os.path.realpath(path) == os.path.abspath(path)]
+
+
+def list_module_inputs(arguments: Sequence[str]) -> list[str]:
+    """Return the files that the arguments of a WASI command name, except keys and withheld files."""
+    from quorate.scripts.excluded_files import is_secret
+
+    named = [name for name in list_named_files(["", *arguments]) if not is_secret(Path(name), Path())]
+    withheld = list_withheld() if named else []
+    return [name for name in named if not find_overlap([name], withheld)]
+
+
+def list_withheld() -> list[Path]:
+    """Return what the quorate.toml of this directory, or of one above it, keeps private. Raises a UserError."""
+    from quorate.files.project_files import SAVED_COMMAND_FILE
+    from quorate.publishing.decisions import read_decisions
+
+    places = []
+    for folder in (Path.cwd(), *Path.cwd().parents):
+        if (folder / SAVED_COMMAND_FILE).exists():
+            with contextlib.chdir(folder):
+                decisions = read_decisions()
+            places += [folder / name for name in (*decisions.withheld, *decisions.private_outputs)]
+    return places
+
+
+def find_overlap(inputs: Iterable[str | os.PathLike[str]], places: Sequence[str | Path]) -> str:
+    """Return the first input that is one of the places, lies in one, or contains one. Links are followed."""
+    tops = [os.path.join(os.path.realpath(place), "") for place in places]
+    for name in inputs:
+        real = os.path.join(os.path.realpath(name), "")
+        if any(real.startswith(top) or top.startswith(real) for top in tops):
+            return os.fspath(name)
+    return ""
