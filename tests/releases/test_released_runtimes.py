@@ -9,6 +9,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 from tests.support.runtimes import copy_runtime, needs_runtime, runtime_pool
 
@@ -19,6 +20,7 @@ from quorate.execute.runtimes.install import script_task
 from quorate.execute.runtimes.store import PASSED, RuntimeStore, mark_of, parts_of
 from quorate.execute.wasm import settings
 from quorate.execute.wasm.code_cache import ArtefactStore
+from quorate.execute.wasm.machine_code import trailer_of
 from quorate.execute.wasm.sections import Outline
 from quorate.model.units import MIB
 from quorate.node.roles.provider.runtime_recompiler import prepare_again
@@ -71,7 +73,10 @@ def test_the_same_build_names_and_seals_its_files_as_the_release_did(
     for part in (*parts_of(known.runtime).values(), mark_of(known.runtime)):
         store.write(*part, PASSED)
     assert {path.name: path.read_bytes().hex() for path in store.folder.iterdir()} == PINNED["runtimes"][name]["files"]
-    assert (known.capability, list(Outline._fields)) == (PINNED["runtimes"][name]["capability"], PINNED["outline"])
+    assert known.capability == PINNED["runtimes"][name]["capability"]
+    # The machine code of a module that a release admits ends with exactly the fields that the release reads.
+    trailer = trailer_of(Outline(**{field: field for field in PINNED["outline"]}))
+    assert trailer.startswith(msgspec.msgpack.encode(PINNED["outline"]))
 
 
 @pytest.fixture

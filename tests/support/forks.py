@@ -74,8 +74,8 @@ def _prepare() -> None:
         prepare(kind)
 
 
-async def _as_released(engine: Engine) -> Behaviour:
-    """`tests/releases/test_released_engine.py` shows this. To show it again would be a third of a provider's start."""
+async def _as_released(engine: Engine, known: object = None) -> Behaviour:
+    """`test_released_engine.py` and `test_second_engine.py` show this, and it takes a third of a provider's start."""
     return Behaviour(RELEASED_ENGINE, ())
 
 

@@ -3218,18 +3218,18 @@ type Prices struct {
 // declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
 // sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
 // is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
-// and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. `engine` is the
-// oldest version of the WebAssembly engine that runs all of its modules.
+// and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. It
+// `needs_second_engine` if it is a component, or if a module has features that the first engine lacks.
 type Program struct {
-	Kind         string   `json:"kind"`
-	Digest       Digest   `json:"digest"`
-	SizeBytes    int64    `json:"size_bytes"`
-	Profile      string   `json:"profile"`
-	Entry        string   `json:"entry"`
-	WasmTier     string   `json:"wasm_tier"`
-	Dependencies []Digest `json:"dependencies"`
-	Given        []string `json:"given"`
-	Engine       int64    `json:"engine"`
+	Kind              string   `json:"kind"`
+	Digest            Digest   `json:"digest"`
+	SizeBytes         int64    `json:"size_bytes"`
+	Profile           string   `json:"profile"`
+	Entry             string   `json:"entry"`
+	WasmTier          string   `json:"wasm_tier"`
+	Dependencies      []Digest `json:"dependencies"`
+	Given             []string `json:"given"`
+	NeedsSecondEngine bool     `json:"needs_second_engine"`
 }
 
 func (Program) ValueNoun() string { return "program" }

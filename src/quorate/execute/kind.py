@@ -17,7 +17,7 @@ from quorate.execute.engine import Batch, BlockSource, Execution, Limits, Module
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
 from quorate.model.output import ArrayInput, ElementOutcome
-from quorate.model.program import Program
+from quorate.model.program import FIRST_ENGINE, SECOND_ENGINE, Program
 from quorate.model.resources import Resources
 from quorate.model.sentence_wording import Wording
 from quorate.model.units import MIB, Digest
@@ -225,7 +225,7 @@ class ProgramKind:
                 cpu_cores=core.resources.cpu_cores,
                 allows_large=self.allows_large(core.program),
                 bills_crashes_by_use=guest.bills_crashes_by_use,
-                engine=core.program.engine,
+                engine=SECOND_ENGINE if core.program.needs_second_engine else FIRST_ENGINE,
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

@@ -11,7 +11,7 @@ from quorate.market.outlier_filter import TOO_DEAR
 from quorate.model.attestation import VM_FAMILIES
 from quorate.model.job import JobCore
 from quorate.model.offer import Offer
-from quorate.model.program import RUNS_SECOND_ENGINE, SECOND_ENGINE
+from quorate.model.program import RUNS_SECOND_ENGINE
 from quorate.model.protocols import rules_among
 from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.voting_capacity import OPERATORS_MIN, advise_on_operators
@@ -80,7 +80,7 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
         return advice
     everybody = {one.operator for one in listings}
     able = {one.operator for one in listings if RUNS_SECOND_ENGINE in one.offer.capabilities}
-    if offered and program.engine == SECOND_ENGINE and len(able) < min(len(everybody), method_of(core.proof).places):
+    if offered and program.needs_second_engine and len(able) < min(len(everybody), method_of(core.proof).places):
         return (
             f"the program is a component or uses newer features of WebAssembly, which only {len(able)} of "
             f"{len(everybody)} operators offer; fix: have the providers install Quorate 0.6.0 or later, or pass --here"

@@ -40,7 +40,7 @@ class Program(Value, frozen=True, tag="program"):
     sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a
     container is its processor. Its profile is `repeatable` if the requester says that every run gives the same
     bytes. The bytes and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
-    `engine` is the oldest version of the WebAssembly engine that runs all of its modules."""
+    It `needs_second_engine` if it is a component, or if a module has features that the first engine lacks."""
 
     kind: Word
     digest: Hash
@@ -50,7 +50,7 @@ class Program(Value, frozen=True, tag="program"):
     wasm_tier: Literal["none", "light", "full"]
     dependencies: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=DEPENDENCIES_MAX)]
     given: Annotated[tuple[GivenWord, ...], msgspec.Meta(max_length=len(GIVEN))]
-    engine: Annotated[int, msgspec.Meta(ge=FIRST_ENGINE, le=SECOND_ENGINE), Since(13)] = FIRST_ENGINE
+    needs_second_engine: Annotated[bool, Since(13)] = False
 
     def __post_init__(self) -> None:
         """`entry` is not empty. `dependencies` is a sorted set without the program itself. A contract has none.
@@ -108,6 +108,6 @@ class Program(Value, frozen=True, tag="program"):
         needed = [f"{self.kind}:{which.get(self.kind, self.profile)}", *tier]
         if self.dependencies:
             needed.append(LINKED)
-        if self.engine == SECOND_ENGINE:
+        if self.needs_second_engine:
             needed.append(RUNS_SECOND_ENGINE)
         return tuple(needed)

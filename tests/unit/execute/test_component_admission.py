@@ -16,7 +16,7 @@ from quorate.execute.wasm.components.structure import DEPTH_MAX
 from quorate.execute.wasm.data_segments import encode_number
 from quorate.execute.wasm.sections import COMPONENT_MAGIC
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.program import SECOND_ENGINE, Program
+from quorate.model.program import Program
 
 PRINT = "(call $print (i32.const 0) (i32.const 1))"
 
@@ -43,7 +43,11 @@ def nested(depth: int) -> bytes:
 
 def test_a_command_is_a_program_of_the_second_engine() -> None:
     program = admit(command("(call $seed (i32.const 0))"))
-    assert (program.profile, program.engine, program.given) == ("command", SECOND_ENGINE, ("clock", "files", "random"))
+    assert (program.profile, program.needs_second_engine, program.given) == (
+        "command",
+        True,
+        ("clock", "files", "random"),
+    )
 
 
 @pytest.mark.parametrize(

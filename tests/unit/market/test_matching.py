@@ -96,7 +96,9 @@ def refused(asked: MatchRequest, listings: list[Listing], known: Scores | None =
 
 
 def test_a_module_of_the_second_engine_gets_only_providers_that_offer_it() -> None:
-    asked = request(program=msgspec.structs.replace(WORLD.job().core.program, engine=2), proof=quorum(3))
+    asked = request(
+        program=msgspec.structs.replace(WORLD.job().core.program, needs_second_engine=True), proof=quorum(3)
+    )
     older = [listing(at) for at in range(1, 5)]
     newer = [listing(at, capabilities=("wasm:pure", "tier:light", "wasm:engine-2")) for at in range(5, 8)]
     assert [entry.provider for entry in found(asked, older + newer).roster.entries] == [node(5), node(6), node(7)]

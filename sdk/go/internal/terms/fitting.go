@@ -118,7 +118,7 @@ func capabilities(program values.Program) []string {
 	if len(program.Dependencies) > 0 {
 		needed = append(needed, "wasm:linked")
 	}
-	if program.Engine == 2 {
+	if program.NeedsSecondEngine {
 		needed = append(needed, "wasm:engine-2")
 	}
 	return needed

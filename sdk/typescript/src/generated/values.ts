@@ -3590,8 +3590,8 @@ export interface Prices {
  * declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
  * sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
  * is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
- * and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. `engine` is the
- * oldest version of the WebAssembly engine that runs all of its modules.
+ * and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. It
+ * `needs_second_engine` if it is a component, or if a module has features that the first engine lacks.
  */
 export interface Program {
   readonly type: "program";
@@ -3603,7 +3603,7 @@ export interface Program {
   readonly wasm_tier: "full" | "light" | "none";
   readonly dependencies: ReadonlyArray<Uint8Array>;
   readonly given: ReadonlyArray<"clock" | "environment" | "files" | "random">;
-  readonly engine?: number;
+  readonly needs_second_engine?: boolean;
 }
 
 /**

@@ -105,7 +105,8 @@ function engineFor(program: v.Program, offer: v.Offer): string {
   return any_engine ? "" : offer.engine;
 }
 
-function capabilitiesFor({ kind, digest, entry, profile, wasm_tier, dependencies, engine }: v.Program): string[] {
+function capabilitiesFor(program: v.Program): string[] {
+  const { kind, digest, entry, profile, wasm_tier, dependencies } = program;
   const named = new Map(
     Object.entries({
       runtime: short(digest),
@@ -121,7 +122,7 @@ function capabilitiesFor({ kind, digest, entry, profile, wasm_tier, dependencies
     `${kind}:${which}`,
     ...(wasm_tier === "none" ? [] : [`tier:${wasm_tier}`]),
     ...(dependencies.length ? ["wasm:linked"] : []),
-    ...(Number(engine) === 2 ? ["wasm:engine-2"] : []),
+    ...(program.needs_second_engine ? ["wasm:engine-2"] : []),
   ];
 }
 

@@ -18,7 +18,7 @@ from quorate.execute.wasm.import_policy import BUFFER_ENTRY, ENTRY_DEFAULT, chec
 from quorate.execute.wasm.link_check import foreign_imports, link_order
 from quorate.execute.wasm.sections import Outline
 from quorate.execute.wasm.wasi.abi import MODULE
-from quorate.model.program import Program
+from quorate.model.program import SECOND_ENGINE, Program
 from quorate.model.units import Digest
 
 if TYPE_CHECKING:
@@ -53,8 +53,8 @@ def linked(program: Program, outline: Outline, dependencies: Mapping[Digest, byt
     link_order(program.digest, outline, outlines)
     if outlines:
         inspect_together((outline, *outlines.values()))
-    engine = max(found.engine for found in (outline, *outlines.values()))
-    return msgspec.structs.replace(program, dependencies=tuple(sorted(dependencies)), engine=engine)
+    is_newer = any(found.engine == SECOND_ENGINE for found in (outline, *outlines.values()))
+    return msgspec.structs.replace(program, dependencies=tuple(sorted(dependencies)), needs_second_engine=is_newer)
 
 
 def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none", "light", "full"]) -> Program:
@@ -70,7 +70,7 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
         wasm_tier=tier,
         dependencies=(),
         given=given_for(outline),
-        engine=outline.engine,
+        needs_second_engine=outline.engine == SECOND_ENGINE,
     )
 
 

@@ -23,7 +23,6 @@ from quorate.execute.own_files import OWN_FILES
 from quorate.model.codec import decode, encode
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.large_files import LocalFile
-from quorate.model.program import SECOND_ENGINE
 from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.units import KIB
 from quorate.model.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_fault
@@ -184,7 +183,7 @@ class FileDrafts:
             draft = self._builder.with_empty_inputs(len(files)).build()
             # Only providers with the second engine know such arrays, so it keeps the others out of the cohort.
             entry = draft.program.entry + OWN_FILES
-            program = msgspec.structs.replace(draft.program, entry=entry, engine=SECOND_ENGINE)
+            program = msgspec.structs.replace(draft.program, entry=entry, needs_second_engine=True)
             self._arrays[len(files)] = replace(draft, program=program, module=self.template.module, input=b"")
         inputs = packed(self.template.private, [encode(self._read_own_input(file)) for file in files])
         return replace(self._arrays[len(files)], input=with_workspace(inputs, self._given.workspace, ()))
