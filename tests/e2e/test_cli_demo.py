@@ -119,7 +119,7 @@ def test_the_market_demo_plays_every_scene_and_the_money_adds_up(folder: Path) -
     assert all("market\n" in typed["output"] for typed in (here, away))
     assert told["channel_paid_micro"] == 110 * told["jobs_without_ledger"] > 110
     assert "a jury of 3 refuted your result" in told["commands"][-1]["output"]
-    assert told["held_micro"] == told["genesis_micro"] > 0
+    assert told["held_micro"] + told["burnt_micro"] == told["genesis_micro"] > told["held_micro"]
     assert is_clean(folder)
 
 

@@ -11,15 +11,17 @@ from tests.support.network import Network
 from quorate.adapters.transport.blob_ranges import HEAD_BYTES, RANGE
 from quorate.crypto.digests import blob_digest
 from quorate.node.blob_fetcher import RANGE_BYTES
+from quorate.node.roles.provider.blob_access import name_loan
 
 
 def asked_for(network: Network, name: str, digest: bytes, after: int = 0) -> list[int]:
     """The offsets at which a node asked its peers for this blob, in order; `after` leaves out earlier payloads."""
     offsets = []
+    names = (digest, name_loan(network.ids["node"], digest))  # other members are asked by the second one
     for payload in read_wire_log(network.home / name / "wire.log")[after:]:
         if len(payload) == HEAD_BYTES + RANGE.size:
             wanted, offset, size = RANGE.unpack_from(payload, HEAD_BYTES)
-            if wanted == digest and size > 1:  # a question for one byte only looks for holders
+            if wanted in names and size > 1:  # a question for one byte only looks for holders
                 offsets.append(offset)
     return offsets
 

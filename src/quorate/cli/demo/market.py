@@ -24,6 +24,7 @@ from quorate.cli.terminal.render import short
 from quorate.client.blocking import connect
 from quorate.crypto.signing import node_id
 from quorate.market.amount_formatting import in_credits
+from quorate.market.bonds import BOND_PER_PAY
 from quorate.node.config import load_genesis
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import Switches
@@ -48,6 +49,7 @@ class Played:
     channel_paid_micro: int
     genesis_micro: int
     held_micro: int
+    burnt_micro: int
 
 
 def play(home: Path, narrator: Narrator) -> Played:
@@ -58,8 +60,8 @@ def play(home: Path, narrator: Narrator) -> Played:
     _function(prompt)
     _auction(prompt)
     jobs, paid_micro = _channel(prompt)
-    _jury(prompt)
-    return Played(prompt.typed, jobs, paid_micro, *_audit(prompt))
+    burnt_micro = _jury(prompt)
+    return Played(prompt.typed, jobs, paid_micro, *_audit(prompt, burnt_micro), burnt_micro)
 
 
 def _lay_out(folder: Path) -> None:
@@ -128,15 +130,19 @@ def _frozen(home: Path, name: str) -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
-def _jury(prompt: Prompt) -> None:
+def _jury(prompt: Prompt) -> int:
+    """Play the dispute, and return what the liar loses beyond the network's bond. Nobody receives that."""
     prompt.narrator.step("dune begins to lie. Anybody may have a public result judged by a jury")
     start_liar(prompt.home, "provider-4")
     prompt.show(f"{RUN} --public --proof trust --operators dune", expect="a lie")
-    prompt.show(f"dispute {short(prompt.asked('status')['job'])}", expect="refuted")
+    job = prompt.asked("status")["job"]
+    prompt.show(f"dispute {short(job)}", expect="refuted")
     prompt.show("account --of provider-4", expect="refuted")
+    with connect(prompt.home) as client:
+        return max(0, BOND_PER_PAY * client.status(job).paid_micro - client.genesis.bond_micro)
 
 
-def _audit(prompt: Prompt) -> tuple[int, int]:
+def _audit(prompt: Prompt, burnt_micro: int) -> tuple[int, int]:
     """What the genesis gave out, and what the ledger says that the same accounts have now."""
     founders = load_genesis(prompt.home).accounts
     given = sum(account.balance_micro + account.stake_micro for account in founders)
@@ -149,8 +155,9 @@ def _audit(prompt: Prompt) -> tuple[int, int]:
         f"{len(accounts)} accounts have {in_credits(free, unit=False)} available and {in_credits(staked, unit=False)} "
         f"staked: {in_credits(held)}"
     )
-    prompt.narrator.line(f"the network was created with {in_credits(given)}")
-    if held != given:
+    burnt = in_credits(burnt_micro)
+    prompt.narrator.line(f"the network was created with {in_credits(given)}, and has burnt {burnt} of the liar's stake")
+    if held + burnt_micro != given:
         raise errors.QuorateError(
             f"the accounts have {in_credits(held)} in total, but the network was created with {in_credits(given)}; "
             "this is a bug in Quorate",
