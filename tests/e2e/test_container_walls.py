@@ -179,7 +179,7 @@ def test_unused_images_make_room_and_used_ones_stay(
                     pass
 
     machine.runner.run(story())
-    assert {path.name for path in tmp_path.glob("roots/*/root/?")} == {"a", "c", "d"}
+    assert {path.name for path in tmp_path.glob(f"roots/*/{rootfs_cache.ROOT}/?")} == {"a", "c", "d"}
 
 
 def revised(task: ContainerTask) -> ContainerTask:

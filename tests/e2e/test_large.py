@@ -141,7 +141,8 @@ def test_an_interrupted_transfer_goes_on_where_it_was(network: Network, client: 
     job = client.submit(builder_of(data).replication(4).proof("quorum", threshold=4).build())
     until(lambda: (folder / crashing_process.HIT).exists() and not network.alive(FOURTH), 20)
     (folder / crashing_process.ARMED).unlink()
-    arrived = (folder / "blobs" / "partial" / digest.hex()).stat().st_size
+    (download,) = (folder / "blobs" / "partial").iterdir()
+    arrived = download.stat().st_size
     assert arrived in (2 * RANGE_BYTES, 3 * RANGE_BYTES), "one of the three parts may be the program"
     asked = len(read_wire_log(folder / "wire.log"))
     network.respawn(FOURTH)
