@@ -12,6 +12,7 @@ from tests.support.repository import ROOT
 from tests.support.terminal import Cli, cli_for
 from tests.support.wasm_contracts import SELF, compiled, engine
 
+from quorate import contracts
 from quorate.contracts import build_contract
 from quorate.errors import UserError
 from quorate.execute.contract_wasm.section import with_section
@@ -129,6 +130,13 @@ def test_more_memory_needs_the_full_tier(run: Cli) -> None:
     Path("m.wasm").write_bytes(module_of(SAME, pages=257))
     assert "tier full" in run("contract", "build", "m.wasm", "--limit", "memory=16842752").out
     assert "results   4" in run("contract", "run", "m.contract.wasm", "same", "--arg", "p0=4").out
+
+
+def test_a_program_builds_and_runs_a_module_by_the_public_names() -> None:
+    contract, _ = build_contract(module_of(SAME), ["same(x: u8) -> u8"])
+    context = contracts.Context(bytes(16), bytes(16))
+    outcome = contracts.run_contract(contract, contracts.Call("same", (4,)), contracts.ContractState(), context)
+    assert outcome.results == (4,)
 
 
 def test_build_replaces_neither_its_input_nor_another_file(run: Cli, tmp_path: Path) -> None:
