@@ -89,12 +89,12 @@ def _unreadable(what: str) -> NotProvable:
 
 
 def _validate(module: bytes) -> None:
-    """Raise MalformedModule for an invalid module, and NotProvable for one with features that cannot be decoded."""
+    """Raise MalformedModule for an invalid module, or with other words for one whose features cannot be decoded."""
     try:
         validate(module, SETTINGS)
     except MalformedModule as fault:
         validate(module, SETTINGS | SECOND_FEATURES)
-        raise NotProvable(
+        raise MalformedModule(
             f"the module is valid, but proofs cannot read one of its features: {fault.message.partition(': ')[2]}",
             field="module",
             limit="no atomic instructions, garbage collection, function references, or several or 64-bit memories",
