@@ -25,8 +25,10 @@ from quorate.cli.main import ended_with, interrupted, of_the_world
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import confirmation, foreground
 from quorate.cli.terminal.publishing_notes import print_progress
+from quorate.client.local.places import Place
 from quorate.errors import DiskFull, QuorateError
-from quorate.execute.slurm import commands, placement
+from quorate.execute.slurm import commands
+from quorate.execute.slurm.cluster import Cluster
 
 BEAT_S = 1
 _Options = TypeVar("_Options")
@@ -44,13 +46,13 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
 
     options = _read_options(order.options[0], JobOptions)
     wanted = _read_options(order.options[1], HostedResultOptions)
-    _use_slurm(order, tree.parent, needs_walls=False)
-    if wanted.force and placement.cluster:
-        commands.cancel_jobs(placement.cluster.name)
+    place = _choose_place(order, tree.parent, needs_walls=False)
+    if wanted.force and place.cluster:
+        commands.cancel_jobs(place.cluster.name)
         shutil.rmtree(tree.parent / "spool", ignore_errors=True)
     ProjectRecord().import_own_files(order.own_files)
     try:
-        return run_project(order.words, options, wanted, output, clock_ms=order.clock_ms)
+        return run_project(order.words, options, wanted, output, clock_ms=order.clock_ms, place=place)
     finally:
         (tree / messages.OWN_FILES).write_bytes(ProjectRecord().export_own_files())
         agent.HostedRun(tree.parent.name).record_results(wanted.saved)
@@ -62,16 +64,18 @@ def _rerun(order: Order, tree: Path, output: OutputOptions) -> int:
 
     options = _read_options(order.options[0], RerunOptions)
     inputs = _read_options(order.options[1], InputOptions)
-    _use_slurm(order, tree.parent, needs_walls="weak-sandbox" not in options.allow)
-    code = rerun_and_print(Path(order.words[0]), options, inputs, output, (tree / messages.SIGNATURE).write_bytes)
+    place = _choose_place(order, tree.parent, needs_walls="weak-sandbox" not in options.allow)
+    keep_signature = (tree / messages.SIGNATURE).write_bytes
+    code = rerun_and_print(Path(order.words[0]), options, inputs, output, keep_signature, place)
     agent.HostedRun(tree.parent.name).record_results(())
     return code
 
 
-def _use_slurm(order: Order, folder: Path, *, needs_walls: bool) -> None:
-    if order.slurm is not None:
-        progress = print_progress(is_json=order.is_json)
-        placement.cluster = placement.Cluster(order.slurm, folder.name, folder / "spool", progress, needs_walls)
+def _choose_place(order: Order, folder: Path, *, needs_walls: bool) -> Place:
+    if order.slurm is None:
+        return Place()
+    progress = print_progress(is_json=order.is_json)
+    return Place(Cluster(order.slurm, folder.name, folder / "spool", progress, needs_walls))
 
 
 def _watch(folder: Path) -> None:

@@ -21,6 +21,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ENDED, PAID, WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.publishing_notes import print_progress
+from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.codec import encode
@@ -111,6 +112,7 @@ def rerun_and_print(
     inputs: InputOptions,
     output: OutputOptions,
     keep_signature: Callable[[bytes], object] | None = None,
+    place: Place = HERE,
 ) -> int:
     if options.budget is not None and not options.network:
         raise errors.ContradictoryOptions(
@@ -126,6 +128,7 @@ def rerun_and_print(
         sample=options.sample,
         keep_signature=keep_signature,
         report=options.report,
+        place=place,
     )
     given = ReaderInputs(
         checkout=inputs.from_, seed=inputs.seed, files=inputs.file, stdin=inputs.input, opening=inputs.opening

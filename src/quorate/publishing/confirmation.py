@@ -20,6 +20,7 @@ from quorate.client.draft import Draft
 from quorate.client.local.local_result_folder import LocalResultFolder
 from quorate.client.local.local_run import build_task, describe_execution, open_native_engine
 from quorate.client.local.machine_limits import count_slots
+from quorate.client.local.places import Place
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import FolderSource
 from quorate.crypto.digests import digest
@@ -134,7 +135,7 @@ class StepChecker:
         Raises PolicyRefused if a step uses a file that it would write differently.
         """
         draft = draft_run(recipe)
-        await _confirm_builds(draft, self._progress)
+        await _confirm_builds(draft, run.place, self._progress)
         published = {file.path for file in recipe.recipe.inputs}
         probes = [probe for step in _choose_probed_steps(run) for probe in list_probes(run, step, published)]
         passed = record.state.checks
@@ -150,7 +151,7 @@ class StepChecker:
             if started := [one for one in due if one.key not in ended]:
                 _announce(started, len(run.steps), self._progress)
                 slots = count_slots(recipe.recipe.limits.cores, recipe.recipe.limits.memory_bytes)
-                engine = await stack.enter_async_context(open_native_engine(draft, slots))
+                engine = await stack.enter_async_context(open_native_engine(draft, slots, run.place))
                 turns = asyncio.Semaphore(engine.slots)  # a task that waits in the engine holds open files
                 running = {id(one): asyncio.ensure_future(_run(engine, one.task, chain, turns)) for one in started}
                 stack.push_async_callback(cancel_all, running.values())
@@ -173,7 +174,7 @@ class StepChecker:
         return Verdict(next(iter(mismatches), None), frozenset(reproduced), earlier, unknown - earlier)
 
 
-async def _confirm_builds(draft: Draft, progress: Progress) -> None:
+async def _confirm_builds(draft: Draft, place: Place, progress: Progress) -> None:
     """Build each package from its source a second time, as a reader will. Raises BuildFailed if one differs."""
     lock = lock_of(draft.module)
     if isinstance(lock, SourceLock) and (
@@ -182,7 +183,7 @@ async def _confirm_builds(draft: Draft, progress: Progress) -> None:
         progress(
             "again", f"building {plural(count, 'package')} a second time, to check that readers get the same bytes"
         )
-        async with open_native_engine(draft) as engine:
+        async with open_native_engine(draft, place=place) as engine:
             await engine.make_builder().build_lock(lock, confirms=True)
 
 

@@ -34,7 +34,6 @@ from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.local.local_run import (
     RanHere,
-    Watch,
     arun_here,
     core_here,
     in_lane_here,
@@ -43,6 +42,7 @@ from quorate.client.local.local_run import (
 )
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.local.missing_file_reruns import RunAllowance
+from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.records.clock_and_seed_check import NO_SECRET, has_drawn_secrets
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
@@ -222,14 +222,19 @@ class BundleMaker:
         return self._write(run, result, first.draft)
 
     def _write(
-        self, run: RecipeRun, result: Element, draft: Draft, additions: FormatAdditions = NO_ADDITIONS
+        self,
+        run: RecipeRun,
+        result: Element,
+        draft: Draft,
+        additions: FormatAdditions = NO_ADDITIONS,
+        place: Place = HERE,
     ) -> MadeBundle:
         complete = run_blocking(carry_own_wheels(run, draft.dependencies))
         opening = withholding.opening_beside(self._path) if run.recipe.withheld or additions.output_salts else None
         require_free_place(self._path, self._key)
         if opening:
             withholding.write_opening(opening, self._salts)
-        signing = prepare_signing(self._key, "made")
+        signing = prepare_signing(self._key, "made", is_on_cluster=bool(place.cluster))
         with draft_large_folder(self._path) as large_folder:
             check = publish(large_folder, complete, result, signing, additions=additions)
         return _describe_bundle(self._path, check, did_of_key(self._key), result, opening)

@@ -12,6 +12,7 @@ import msgspec
 from quorate.bundle.format import Instructions
 from quorate.bundle.signatures import Signer
 from quorate.client.local.local_run import open_own_engine
+from quorate.client.local.places import HERE, Place
 from quorate.errors import WorldError
 from quorate.execute.determinism.pinning import FOLDER
 from quorate.execute.engine import FUEL_MAX, Limits
@@ -19,7 +20,6 @@ from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import SECOND_EDITION
 from quorate.execute.native.own_tasks import make_own_task
 from quorate.execute.sandbox.backend import TRACER, choose_own_backend
-from quorate.execute.slurm import placement
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.environment_lock import EnvironmentLock
@@ -40,11 +40,11 @@ print(*(f"{one:08x}" for one in sums))
 """
 
 
-async def measure_instructions() -> Instructions:
+async def measure_instructions(place: Place = HERE) -> Instructions:
     """Return how the user's own runs compute the instructions. Raises a QuorateError."""
     files = (RunFile("ask.py", _SCRIPT), RunFile("instructions.bin", (FOLDER / "instructions.bin").read_bytes()))
     task = make_own_task(SECOND_EDITION.entry(), EnvironmentLock(conda=(), wheels=()), files, (), Limits(fuel=FUEL_MAX))
-    async with open_own_engine() as engine:
+    async with open_own_engine(place) as engine:
         done = await engine.run(task)
     with contextlib.suppress(msgspec.MsgspecError):
         return msgspec.convert(
@@ -53,27 +53,29 @@ async def measure_instructions() -> Instructions:
     raise WorldError(f"the test of this processor ended with {done.failure or done.status}", fix="run quorate doctor")
 
 
-async def recall_instructions() -> Instructions:
+async def recall_instructions(place: Place) -> Instructions:
     """As `measure_instructions`, but only once until the machine restarts."""
-    if placement.cluster:  # a compute node may have another processor than this machine
-        return await measure_instructions()
+    if place.cluster:  # a compute node may have another processor than this machine
+        return await measure_instructions(place)
     boot = hashlib.sha256(Path("/proc/sys/kernel/random/boot_id").read_bytes()).hexdigest()[:32]
     stored = cache_folder() / "native-tested" / f"instructions-{boot}"
     with contextlib.suppress(OSError, msgspec.MsgspecError):
         return msgspec.json.decode(stored.read_bytes(), type=Instructions)
-    measured = await measure_instructions()
+    measured = await measure_instructions(place)
     with contextlib.suppress(OSError), open_replacement(stored) as file:
         file.write(msgspec.json.encode(measured))
     return measured
 
 
-def name_used_sandbox() -> str:
-    """Return the back end in which the scripts of this process have run. Of several, the tracer counts."""
-    used = placement.cluster.sandboxes if placement.cluster else {choose_own_backend().name}
+def name_used_sandbox(place: Place) -> str:
+    """Return the back end in which the scripts have run in this place. Of several, the tracer counts."""
+    used = place.cluster.sandboxes if place.cluster else {choose_own_backend().name}
     return TRACER if TRACER in used else min(used, default="")
 
 
-def describe_doubt(own: Instructions, recorded: Instructions | None, signers: Sequence[Signer]) -> str:
+def describe_doubt(
+    own: Instructions, recorded: Instructions | None, signers: Sequence[Signer], place: Place = HERE
+) -> str:
     """Return why a rerun that differs says nothing about the bundle, or an empty string if it does.
 
     A bundle of format 1 has recorded nothing, but its signatures name the vendor.
@@ -83,7 +85,7 @@ def describe_doubt(own: Instructions, recorded: Instructions | None, signers: Se
     if recorded:
         kinds = [name for name in KINDS if getattr(own, name) != getattr(recorded, name)]
     else:
-        is_other_vendor = vendor and (placement.cluster or vendor != host_requirements.maker())
+        is_other_vendor = vendor and (place.cluster or vendor != host_requirements.maker())
         kinds = list(KINDS) if is_emulated else ["x87", "estimates"] if is_other_vendor else []
     if not kinds:
         return ""

@@ -177,7 +177,7 @@ class ProjectBundleMaker(BundleMaker):
             unprobed=tuple(sorted(verdict.unprobed)),
             changed_versions=list_version_changes(run.usual.lanes.packing.warnings if run.usual.lanes else ()),
             warnings=tuple(line[:REMARK_CHARACTERS_MAX] for line in warnings),
-            instructions=run_blocking(recall_instructions()),
+            instructions=run_blocking(recall_instructions(run.place)),
             # Steps that share a sandbox are observed as one, so the files of each are unknown.
             steps=steps if len(steps) == len(settings_of(run.task.workspace).steps) else (),
             citation=read_citation(self._consent.private_names, self._progress) or UNSET,
@@ -188,12 +188,12 @@ class ProjectBundleMaker(BundleMaker):
             Path(os.fsdecode(state.last_bundle.place)) if state.last_bundle and is_new else self._path
         )
         contents.announce(report, changed, self._progress)
-        if name_used_sandbox() == TRACER:
+        if name_used_sandbox(run.place) == TRACER:
             said = "the tracer made this bundle, and it answers a few rare system calls unlike most readers' sandbox"
             self._progress("note", f"{said}; if you can, rerun it once on a machine with user namespaces")
         replaced_id, signature_count = _read_replaced(self._path)
         additions = FormatAdditions(report, contents.log, contents.output_salts)
-        made = self._write(recipe, contents.result, run.draft, additions)
+        made = self._write(recipe, contents.result, run.draft, additions, run.place)
         save_disclosed(self._consent, self._progress)
         if replaced_id not in ("", made.report.bundle) and (not changed or signature_count > 1):
             lost = ", and lacks your SSH and rerun signatures of the last one" if signature_count > 1 else ""

@@ -27,7 +27,6 @@ from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.local.local_result_folder import LocalResultFolder
 from quorate.client.local.local_run import (
     RanHere,
-    Watch,
     build_task,
     describe_execution,
     in_lane_here,
@@ -37,6 +36,7 @@ from quorate.client.local.local_run import (
 )
 from quorate.client.local.machine_limits import count_slots, slots_of_cores, with_machine_limits
 from quorate.client.local.missing_file_reruns import RunAllowance
+from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import element_of
@@ -53,7 +53,6 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged
 from quorate.execute.native.step_chain import JobTree, StepChain, list_outputs, list_recorded, read_tree, with_tree
 from quorate.execute.packages.cache import for_each
-from quorate.execute.slurm import placement
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
@@ -102,6 +101,7 @@ class ProjectChoices(NamedTuple):
     on_drafted: Callable[[Draft], None] = lambda draft: None
     beside_step: Callable[[ProjectRun, ProjectRecord, NativeScripts, str], Awaitable[None]] | None = None
     """Work that goes on while a step runs. It gets the run so far, the engine, and an empty folder for results."""
+    place: Place = HERE
 
 
 class ProjectRun(NamedTuple):
@@ -116,6 +116,7 @@ class ProjectRun(NamedTuple):
     view: ProjectView
     steps: tuple[StepRun, ...]
     ran: RanHere
+    place: Place = HERE
 
     @property
     def inputs(self) -> frozenset[str]:
@@ -305,7 +306,7 @@ class Project:
     def _share_memory(self, usual: Draft, draft: Draft) -> Draft:
         """Elements divide this machine's memory. Under Slurm, neither this machine nor the allocation may count."""
         memory_bytes = usual.limits.memory_bytes
-        if not placement.cluster:
+        if not self._choices.place.cluster:
             if not self._choices.array:
                 return draft
             count = min(len(self._choices.array.values), slots_of_cores(draft.resources.cpu_cores))
@@ -322,7 +323,9 @@ class Project:
         task = with_tree(task, view.tree, settings_of(task.workspace))
         chain = StepChain(replace(task, result_folder=str(folder.path), is_observed=True))
         origin = replace(draft.origin, sent=(*view.drafted, *view.tree.files, *view.tree.folders, *view.hidden))
-        run = ProjectRun(usual, dataclasses.replace(draft, origin=origin), task, view, (), RanHere((), (), 0))
+        run = ProjectRun(
+            usual, dataclasses.replace(draft, origin=origin), task, view, (), RanHere((), (), 0), self._choices.place
+        )
         skipped: list[str] = []
         async with self._open_engine(draft) as get_engine:
             must_stop = False
@@ -360,7 +363,7 @@ class Project:
         async def run_element(inputs: StepInputs) -> None:
             nonlocal noted_at
             ends[inputs] = await self._run_step(engine, run, chain, inputs, None)
-            if time.monotonic() > noted_at + PROGRESS_S and not placement.cluster:  # Slurm's queue says more
+            if time.monotonic() > noted_at + PROGRESS_S and not self._choices.place.cluster:  # Slurm's queue says more
                 noted_at = time.monotonic()
                 self.runner.progress("running", f"{len(ends):,} of {len(due):,} elements have ended")
 
@@ -378,7 +381,9 @@ class Project:
                     slots = (
                         count_slots(draft.resources.cpu_cores, draft.limits.memory_bytes) if self._choices.array else 2
                     )
-                    engines.append(await stack.enter_async_context(open_native_engine(draft, slots)))
+                    engines.append(
+                        await stack.enter_async_context(open_native_engine(draft, slots, self._choices.place))
+                    )
                 return engines[0]
 
             yield get_engine
@@ -405,7 +410,7 @@ class Project:
 
         async with contextlib.AsyncExitStack() as stack:
             beside = []
-            if watch and not placement.cluster and (work := self._choices.beside_step):
+            if watch and not self._choices.place.cluster and (work := self._choices.beside_step):
                 beside.append(asyncio.ensure_future(work(run, self.record, engine, chain.make_step_folder())))
                 stack.push_async_callback(cancel_all, beside)
             running = engine.run(task)

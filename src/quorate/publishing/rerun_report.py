@@ -19,7 +19,6 @@ from quorate.bundle.report import list_fields
 from quorate.bundle.verify import BundleCheck
 from quorate.client.results.array_elements import Element
 from quorate.errors import InvalidField
-from quorate.execute.slurm import placement
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.replacement import open_replacement
@@ -63,6 +62,7 @@ class RerunFacts(NamedTuple):
     has_checkout: bool
     has_archive: bool
     is_on_network: bool
+    is_on_cluster: bool
     elapsed_s: float = 0
     sandbox: str = ""
     job: str = ""
@@ -179,14 +179,14 @@ def _decide_verdict(facts: RerunFacts) -> tuple[str, str, str]:
 def _describe_run(facts: RerunFacts) -> list[tuple[str, str]]:
     if facts.is_on_network:
         where = "providers of the reader's network" + (f", as job {facts.job}" if facts.job else "")
-    elif placement.cluster:
+    elif facts.is_on_cluster:
         where = "a Slurm cluster"
     else:
         where = f"the reader's machine or server ({platform.system()}, {platform.machine()})"
     changes = [f"other content for {some([name_of(path) for path in facts.changed], 50)}"] if facts.changed else []
     changes += [] if facts.given_seed is None else [f"the seed {facts.given_seed}"]
     drawn = ", ".join(folder.partition("/")[2] for folder in facts.sample)
-    waited = ", with any wait in a queue" if facts.is_on_network or placement.cluster else ""
+    waited = ", with any wait in a queue" if facts.is_on_network or facts.is_on_cluster else ""
     seconds = facts.elapsed_s
     duration = f"{seconds:.1f} seconds" if seconds < 120 else f"{timedelta(seconds=round(seconds))} (h:min:s)"
     fields = [

@@ -21,6 +21,7 @@ from quorate.bundle.signatures import did_of_key, sign_outcome
 from quorate.bundle.verify import BundleCheck, check_bundle
 from quorate.bundle.writer import add_evidence, require_room
 from quorate.client.local.local_run import arun_here
+from quorate.client.local.places import HERE, Place
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import ResultFiles, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
@@ -28,7 +29,6 @@ from quorate.client.wall_clock import now_ms
 from quorate.execute.blocking import run_blocking
 from quorate.execute.native.package_builds import BuildNote
 from quorate.execute.sandbox.backend import MACHINE, TRACER, VARIABLE, choose_own_backend
-from quorate.execute.slurm import placement
 from quorate.files.file_formatting import file_size, plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
@@ -77,7 +77,7 @@ class RerunChoices(NamedTuple):
     """Where the recipe runs, where its packages come from, and what is kept.
 
     `network` has providers run a recipe. `keep_signature` gets the signature, which is then not added.
-    `report` is the place of a page about the rerun. `quorate.rerun_bundle` explains the other fields.
+    `report` is the path of a page about the rerun. `quorate.rerun_bundle` explains the other fields.
     """
 
     sign: bool = False
@@ -89,6 +89,7 @@ class RerunChoices(NamedTuple):
     sample: int | None = None
     keep_signature: Callable[[bytes], object] | None = None
     report: Path | None = None
+    place: Place = HERE
 
 
 class PackageArchive(NamedTuple):
@@ -200,9 +201,9 @@ def rerun(path: Path, options: RerunChoices, inputs: ReaderInputs, progress: Pro
         if options.report:
             require_report_place(options.report, published.report.bundle, bundle)
         is_native_here = _runs_natively_here(published, options)
-        if is_native_here and not placement.cluster:
+        if is_native_here and not options.place.cluster:
             _announce_sandbox(options, progress)
-        elif placement.cluster and not is_native_here:
+        elif options.place.cluster and not is_native_here:
             raise errors.ContradictoryOptions("Slurm runs only native scripts", field="slurm", fix="omit --slurm")
         return _run_and_compare(published, options, inputs, progress)
 
@@ -234,12 +235,13 @@ def _run_and_compare(
         has_checkout=bool(inputs.checkout),
         has_archive=bool(options.packages),
         is_on_network=bool(options.network),
+        is_on_cluster=bool(options.place.cluster),
     )
     again, unseen, facts = _run_to_own_end(published, given, options, facts, progress)
     differences = tuple(find_differences(published.result, again.result, withheld=given.withheld_outputs))
     is_same = not differences
     may_doubt = differences and _runs_natively_here(published, options) and not facts.is_other_run
-    doubt = _find_doubt(published) if may_doubt else ""
+    doubt = _find_doubt(published, options.place) if may_doubt else ""
     if doubt and options.sign:
         progress("note", ImportantNote("nothing is signed, because this rerun is inconclusive"))
     seed = None if inputs.seed is None else judge_seed(inputs.seed, published.run, again.result, is_same=is_same)
@@ -283,8 +285,8 @@ def _run_to_own_end(
     started_s = time.monotonic()
     stop = "the job ended without a result"
     try:
-        again = options.network(given.run) if options.network else _run_here(given.run, options.out, progress)
-        sandbox = name_used_sandbox() if _runs_natively_here(published, options) else ""
+        again = options.network(given.run) if options.network else _run_here(given.run, options, progress)
+        sandbox = name_used_sandbox(options.place) if _runs_natively_here(published, options) else ""
         facts = facts._replace(elapsed_s=time.monotonic() - started_s, sandbox=sandbox, job=again.job, log=again.log)
         stop = f"the run ended with {again.result.status.replace('_', ' ')}"
         _require_own_end(again.result, options, is_other_run=facts.is_other_run)
@@ -330,14 +332,15 @@ def _announce_sandbox(options: RerunChoices, progress: Progress) -> None:
         progress("sandbox", ImportantNote(backend.describe()))
 
 
-def _find_doubt(published: _Published) -> str:
+def _find_doubt(published: _Published, place: Place) -> str:
     report = published.outcome.report
     recorded = report.instructions if report else None
     try:
-        doubt = describe_doubt(run_blocking(measure_instructions()), recorded or None, published.report.signers)
+        own = run_blocking(measure_instructions(place))
     except errors.WorldError as fault:
         return fault.message
-    return doubt or (_DOUBT_OF_TRACER if name_used_sandbox() == TRACER else "")
+    doubt = describe_doubt(own, recorded or None, published.report.signers, place)
+    return doubt or (_DOUBT_OF_TRACER if name_used_sandbox(place) == TRACER else "")
 
 
 def _refuse_contradictions(options: RerunChoices, inputs: ReaderInputs) -> None:
@@ -382,7 +385,7 @@ def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Publ
             # A job on a network had all the memory of its providers, which says nothing about its need.
             is_exported = any(signer.action == "exported" for signer in report.signers)
             may_try = is_exported or "less-memory" in options.allow
-            if not placement.cluster and (warning := check_memory(bundle.recipe, bundle.outcome, may_try=may_try)):
+            if not options.place.cluster and (warning := check_memory(bundle.recipe, bundle.outcome, may_try=may_try)):
                 progress("note", ImportantNote(warning))
             require_space_for_results(bundle.outcome, options.out)
         bundle.require_size_of_job()
@@ -451,7 +454,7 @@ async def _prepare(run: RecipeRun, options: RerunChoices, progress: Progress) ->
     return PackageArchive(options.save_packages, count, size_bytes)
 
 
-def _run_here(run: RecipeRun, out: Path | None, progress: Progress) -> RerunEnd:
+def _run_here(run: RecipeRun, options: RerunChoices, progress: Progress) -> RerunEnd:
     progress("running", WaitingNote("in a jail on this machine"))
 
     def note(line: str) -> None:
@@ -459,7 +462,7 @@ def _run_here(run: RecipeRun, out: Path | None, progress: Progress) -> RerunEnd:
             "note", line if isinstance(line, BuildNote) or choose_own_backend().name == MACHINE else WaitingNote(line)
         )
 
-    ran = run_blocking(arun_here(draft_run(run), note=note, destination=out))
+    ran = run_blocking(arun_here(draft_run(run), place=options.place, note=note, destination=options.out))
     run.require_unchanged_inputs()
     return RerunEnd(ran.elements[0], ran.logs[0])
 
@@ -524,7 +527,8 @@ def _add_evidence(
     # The published outcome has only salted digests of the withheld outputs.
     outcome = published.outcome if is_same else describe_outcome(again.result)
     stored = published.outcome_sha256 if is_same else ""
-    signature = sign_outcome(published.recipe_sha256, outcome, prepare_signing(key, "reran"), stored)
+    signing = prepare_signing(key, "reran", is_on_cluster=bool(options.place.cluster))
+    signature = sign_outcome(published.recipe_sha256, outcome, signing, stored)
     if options.keep_signature:
         options.keep_signature(signature)
         return ""

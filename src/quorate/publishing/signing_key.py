@@ -19,7 +19,6 @@ from quorate.bundle.signatures import Action, Signing
 from quorate.client.wall_clock import now_ms
 from quorate.errors import PolicyRefused, WrongKey
 from quorate.execute.native import host_requirements
-from quorate.execute.slurm import placement
 from quorate.files.keys import read_secret, write_secret
 from quorate.texts.strict_parsers import time_text
 
@@ -54,13 +53,13 @@ def load_signing_key() -> Ed25519PrivateKey:
     raise WrongKey(f"{path} is not an unencrypted Ed25519 key in PEM", field="key", fix=fix)
 
 
-def prepare_signing(key: Ed25519PrivateKey, action: Action) -> Signing:
+def prepare_signing(key: Ed25519PrivateKey, action: Action, *, is_on_cluster: bool = False) -> Signing:
     """Return the key and the facts that a signature states: action, time, processor and release.
 
     The statement for an export names no processor, because the exporter has run nothing. Nor has a login node.
     """
     makers: dict[str, Literal["amd", "intel"]] = {"amd": "amd", "intel": "intel"}
     processor: Literal["amd", "intel", ""] = (
-        "" if action == "exported" or placement.cluster else makers.get(host_requirements.maker(), "")
+        "" if action == "exported" or is_on_cluster else makers.get(host_requirements.maker(), "")
     )
     return Signing(key, action, time_text(now_ms() // 1000 * 1000), processor, __version__)

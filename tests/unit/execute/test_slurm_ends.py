@@ -11,7 +11,7 @@ from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.own_tasks import make_own_task
 from quorate.execute.native.store import NativeStore
 from quorate.execute.slurm import engine
-from quorate.execute.slurm.placement import Cluster
+from quorate.execute.slurm.cluster import Cluster
 from quorate.execute.slurm.worker import NodeResult
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.trap import RunStatus

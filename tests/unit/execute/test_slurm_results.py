@@ -19,7 +19,7 @@ from quorate.execute.native.own_tasks import make_own_task
 from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.backend import TRACER, VARIABLE
 from quorate.execute.slurm import commands, engine, worker
-from quorate.execute.slurm.placement import Cluster
+from quorate.execute.slurm.cluster import Cluster
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.large_files import LocalFile
 from quorate.model.trap import RunStatus

@@ -24,7 +24,7 @@ from quorate.cli.terminal.bundle_summary import announce_bundle
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import builder_of
-from quorate.client.local.local_run import Watch
+from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.result_files import SavedFile
 from quorate.files.job_paths import name_of
@@ -79,6 +79,7 @@ def run_project(
     *,
     clock_ms: int | None,
     on_drafted: Callable[[], None] = lambda: None,
+    place: Place = HERE,
 ) -> int:
     """Run the project's steps, and write their bundle if the options name one."""
     where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
@@ -100,6 +101,7 @@ def run_project(
         array=parse_array(result_options.seeds, result_options.each, options.seed),
         excluded=[Path(SAVED_COMMAND_FILE)],
         on_drafted=lambda draft: on_drafted(),
+        place=place,
     )
     maker = None
     if result_options.bundle:

@@ -34,8 +34,9 @@ from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.local.local_run import Kept, RanHere, Watch, arun_here, move_to_native
+from quorate.client.local.local_run import RanHere, arun_here, move_to_native
 from quorate.client.local.machine_limits import with_machine_limits
+from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
@@ -52,7 +53,7 @@ from quorate.verify.methods import OWN
 
 _Done = TypeVar("_Done")
 Saver = Callable[[RunRecord], list[SavedFile]]
-kept: Kept | None = None
+place: Place = HERE
 """The workers of the warm process, in a fork of it."""
 
 
@@ -113,7 +114,7 @@ def is_for_node(draft: Draft) -> bool:
 def run_shown(draft: Draft, passing: PassingOn, destination: Path | None, output: OutputOptions) -> RanHere:
     """Announce the packages of the draft, run it, and pass its output on while it runs."""
     announce(draft, output)
-    work = partial(arun_here, draft, None, kept=kept, destination=destination)
+    work = partial(arun_here, draft, None, place=place, destination=destination)
     may_prepare_long = kind_of(draft.program).is_module or is_revised(draft.variants[0].program)
     if may_prepare_long and not output.json:
         work = partial(work, note=partial(render.note_field, "note"))

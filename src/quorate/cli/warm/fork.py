@@ -68,7 +68,7 @@ def _use_workers_of(server: int) -> None:
     from quorate.cli.jobs import run_here
     from quorate.cli.warm.workers import run_kept
 
-    run_here.kept = partial(run_kept, server)
+    run_here.place = run_here.place._replace(workers=partial(run_kept, server))
 
 
 def _die_with_front(lifeline: int) -> None:

@@ -22,7 +22,8 @@ from typing import NoReturn
 
 import msgspec
 
-from quorate.client.local.local_run import Watch, pool_settings, watched
+from quorate.client.local.local_run import pool_settings, watched
+from quorate.client.local.places import Watch
 from quorate.errors import QuorateError
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.pool import WorkerPool

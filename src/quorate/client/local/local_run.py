@@ -12,7 +12,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import msgspec
 
@@ -22,6 +22,7 @@ from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.local.local_data import with_local_data
 from quorate.client.local.local_result_folder import LocalResultFolder, PrivateFolder
 from quorate.client.local.machine_limits import count_slots, find_engine_caps, with_machine_limits
+from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
 from quorate.client.wall_clock import now_ms
@@ -49,7 +50,6 @@ from quorate.execute.native.store import OVERWRITTEN_NOTE, NativeStore
 from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, choose_own_backend
-from quorate.execute.slurm import placement
 from quorate.files.user_notes import ProgressNote
 from quorate.model.job import JobCore
 from quorate.model.network import LIMITS_MAX
@@ -68,11 +68,6 @@ SLOW_WHEELS_S = 1.5
 COMPILE_NOTE_S = 20
 """When a user hears again that a module still compiles. The time doubles with each note."""
 _Done = TypeVar("_Done")
-
-Watch: TypeAlias = Callable[[Glimpse], Awaitable[None]]
-"""Is told what a guest has written so far."""
-Kept: TypeAlias = Callable[[Task, Watch], Awaitable[Execution | None]]
-"""Runs a task on a worker that is there already, or returns None."""
 
 
 class _RunEnds(NamedTuple):
@@ -144,7 +139,7 @@ async def arun_here(
     draft: Draft,
     home: str | None = None,
     watch: Watch = unwatched,
-    kept: Kept | None = None,
+    place: Place = HERE,
     note: Callable[[str], None] = lambda line: None,
     destination: Path | PrivateFolder | None = None,
 ) -> RanHere:
@@ -175,11 +170,11 @@ async def arun_here(
                 keeps_files_on_disk=True,
             )
             stack.push(partial(_close_after_error, folder))
-        if kept and not kind.has_wheels and (execution := await kept(task, watch)):
+        if place.workers and not kind.has_wheels and (execution := await place.workers(task, watch)):
             return describe_execution(execution, core.run_ms_most)
         if mounts_files and find_array(task) and choose_own_backend().name != MACHINE:
             slots = count_slots(task.limits.cpu_cores, task.limits.memory_bytes)
-        engine = _engine(task, slots, stack, note)
+        engine = _engine(task, slots, stack, note, place)
         stack.push_async_callback(engine.close)
         await engine.start()
         if isinstance(engine, NativeScripts):
@@ -226,7 +221,7 @@ def open_local_runner() -> Iterator[Callable[[Draft], RanHere]]:
 
     with asyncio.Runner() as loop:
         try:
-            yield lambda draft: loop.run(arun_here(draft, kept=run_task))
+            yield lambda draft: loop.run(arun_here(draft, place=Place(workers=run_task)))
         finally:
             loop.run(stack.aclose())
 
@@ -244,10 +239,10 @@ def build_task(draft: Draft) -> Task:
 
 
 @asynccontextmanager
-async def open_native_engine(draft: Draft, slots: int = 1) -> AsyncIterator[NativeScripts]:
+async def open_native_engine(draft: Draft, slots: int = 1, place: Place = HERE) -> AsyncIterator[NativeScripts]:
     """Yield an engine that holds the packages of the draft, and runs up to `slots` tasks at once."""
     async with AsyncExitStack() as stack:
-        engine = _build_native_engine(slots)
+        engine = _build_native_engine(slots, place)
         stack.push_async_callback(engine.close)
         await engine.start()
         note = draft.lanes.note if draft.lanes else lambda line: None
@@ -368,30 +363,34 @@ def pool_settings(slots: int, memory_bytes: int) -> PoolSettings:
     return PoolSettings(slots=slots, memory_bytes_max=max(memory_bytes, PoolSettings().memory_bytes_max), niceness=0)
 
 
-def _engine(task: Task, slots: int, stack: AsyncExitStack, note: Callable[[str], None] = lambda line: None) -> Engine:
-    return _choose_native_engine(slots, note) if task.profile == NATIVE else _build_pool(task, slots, stack, note)
+def _engine(
+    task: Task, slots: int, stack: AsyncExitStack, note: Callable[[str], None] = lambda line: None, place: Place = HERE
+) -> Engine:
+    if task.profile == NATIVE:
+        return _choose_native_engine(slots, note, place)
+    return _build_pool(task, slots, stack, note)
 
 
-def _build_native_engine(slots: int) -> NativeScripts:
-    if placement.cluster is None:
+def _build_native_engine(slots: int, place: Place) -> NativeScripts:
+    if place.cluster is None:
         return NativeScripts(NativeStore(), slots)
     from quorate.execute.slurm.engine import SlurmScripts  # few runs need it
 
-    return SlurmScripts(NativeStore(), placement.cluster)
+    return SlurmScripts(NativeStore(), place.cluster)
 
 
-def _choose_native_engine(slots: int, note: Callable[[str], None]) -> Engine:
+def _choose_native_engine(slots: int, note: Callable[[str], None], place: Place) -> Engine:
     if choose_own_backend().name != MACHINE:
-        return _build_native_engine(slots)
+        return _build_native_engine(slots, place)
     from quorate.execute.machine.engine import MachineScripts  # few machines need it
 
     return MachineScripts(note)
 
 
 @asynccontextmanager
-async def open_own_engine() -> AsyncIterator[Engine]:
-    """Yield the engine that a rerun of a native script gets on this machine."""
-    engine = _choose_native_engine(1, lambda line: None)
+async def open_own_engine(place: Place) -> AsyncIterator[Engine]:
+    """Yield the engine that a rerun of a native script gets in this place."""
+    engine = _choose_native_engine(1, lambda line: None, place)
     try:
         await engine.start()
         yield engine

@@ -27,8 +27,8 @@ from quorate.execute.native.editions import require_edition
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.slurm import commands, worker
+from quorate.execute.slurm.cluster import Cluster
 from quorate.execute.slurm.commands import ENDS, JobState
-from quorate.execute.slurm.placement import Cluster
 from quorate.files.file_formatting import plural, printable
 from quorate.files.user_cache import cache_folder
 from quorate.model.step_array import ELEMENTS_MAX

@@ -1,4 +1,4 @@
-"""Says whether the native scripts of this process run under Slurm. Only the process of a detached run sets that."""
+"""Describes the cluster to which one run submits its jobs."""
 
 from __future__ import annotations
 
@@ -21,6 +21,3 @@ class Cluster:
     progress: Callable[[str, str], None]
     needs_walls: bool = False
     sandboxes: set[str] = field(default_factory=set)
-
-
-cluster: Cluster | None = None
