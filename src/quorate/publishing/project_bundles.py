@@ -69,6 +69,7 @@ from quorate.publishing.open_editions import warn_of_open_edition
 from quorate.publishing.processors import name_used_sandbox, recall_instructions
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import LastBundle, ProjectRecord
+from quorate.publishing.project_results import save_results
 from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
@@ -152,7 +153,7 @@ class ProjectBundleMaker(BundleMaker):
                 self._progress("note", line)
             made, run = self.publish_run(project, first)
             if out:  # only now, because a result may replace an input
-                project.save(run, out, checked)
+                save_results(project.record, run, out, checked)
         return made
 
     def publish_run(self, project: Project, first: ProjectRun) -> tuple[MadeBundle, ProjectRun]:

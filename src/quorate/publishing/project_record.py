@@ -102,6 +102,7 @@ class ProjectRecord:
         project = os.getcwdb()
         self.folder = cache_folder() / "projects" / digest("project", project).hex()[:32]
         self.state = _read(self.folder / _STATE, ProjectState) or ProjectState(project, now_ms() // 1000 * 1000)
+        self.saved_paths: set[str] = set()
 
     def save(self) -> None:
         del self.state.checks[:-CHECKS_MAX]

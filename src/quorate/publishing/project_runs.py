@@ -2,7 +2,6 @@
 
 with open_project(request, choices, runner) as project:
     run = project.run()         # drafts the job, shows it the project, and runs until nothing is missing
-    project.save(run, out)      # saves the results, and remembers that they are no inputs
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ import dataclasses
 import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
-from functools import cache, partial
+from functools import partial
 from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -40,9 +39,7 @@ from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import element_of
-from quorate.client.results.large_files import FolderSource, LargeContent, RunFolderSource, hash_content, list_contents
-from quorate.client.results.result_files import SavedFile, save_files
-from quorate.crypto.digests import digest
+from quorate.client.results.large_files import FolderSource, LargeContent, RunFolderSource, list_contents
 from quorate.environments.conda.c_libraries import C_SUFFIXES
 from quorate.errors import ContradictoryOptions
 from quorate.execute.blocking import run_blocking
@@ -66,14 +63,13 @@ from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.project_record import ProjectRecord, open_record
-from quorate.publishing.project_view import ProjectView, is_users_file, list_parents, show_project
+from quorate.publishing.project_view import ProjectView, is_users_file, show_project
 from quorate.publishing.recipe_runs import require_bundle_terms
 from quorate.publishing.step_results import StepInputs, StepResult, StepRun
 from quorate.scripts.job_files import named_as
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.named_files import is_code
-from quorate.scripts.tracked_files import list_tracked
 
 DEFAULT_SEED = 0
 """A seed that followed from the files would change the numbers with each edit."""
@@ -146,7 +142,6 @@ class Project:
         self._shares_sandbox = any(request.inputs)  # the steps read the standard input in turn
         self._remakes_all = True
         self._accepts_lack = False
-        self._hidden: set[str] = set()
 
     def close(self) -> None:
         self._folders.close()
@@ -215,53 +210,6 @@ class Project:
         """Make each step run once more, even if its stored result seems to be right."""
         self._choices = self._choices._replace(is_forced=True)
         self._has_run.clear()
-
-    def save(self, run: ProjectRun, out: Path | None, checked: RunRecord) -> list[SavedFile]:
-        """Save the result files. They replace those that the same steps saved earlier, unless the user changed them."""
-        record = self.record
-        contents = list_contents(run.ran.elements[0].files)
-        writers = {path: step.name for step in run.steps for path in step.outputs}
-        read = {os.path.relpath(run.view.sources[path]) for path in run.inputs if path in run.view.sources}
-        job = run.draft.origin.job if run.draft.origin else None
-        paths = {name_of(path): path for path in contents} | {path.removeprefix("."): path for path in contents}
-        own: list[str] = []
-
-        commands = {step.name: _digest_arguments(step) for step in run.steps}
-        failed = {*map(name_of, run.steps[-1].outputs)} if run.steps[-1].result.done.exit_code else set()
-        sought = {place.lstrip("/") for step in run.steps for place in list_recorded(step.result.done, "missing")}
-
-        def is_own(place: Path) -> bool:
-            """A failed step must not replace its good results, nor a step the rows that other arguments appended."""
-            name = os.path.relpath(place)
-            if not (job and job.path_of(name) in {*run.view.hidden, *self._hidden} and record.is_own_file(name)):
-                return False
-            file = record.state.files[name]
-            return name not in failed and (name not in sought or file.arguments == commands.get(file.step))
-
-        def remember(planned: Sequence[SavedFile]) -> None:
-            """This comes first, so that no interruption leaves a result that passes for the user's own file."""
-            for file in planned:
-                name = os.path.relpath(file.place)
-                path = file.path if file.path in contents else paths[file.path]
-                if file.how != "withheld" and name not in read:
-                    record.add_own_file(name, writers[path], hash_content(contents[path]), commands[writers[path]])
-                    new = (folder for folder in list_parents([name]) if not os.path.lexists(folder))
-                    record.state.folders |= dict.fromkeys(new, writers[path])
-                    own.append(name)
-            record.save()
-
-        def is_expected(path: str) -> bool:
-            """A result may go into any directory that git tracks, such as `../figures`."""
-            folder = os.path.dirname(os.path.abspath(name_of(path)))
-            return checked.is_expected(path) or folder in list_tracked_folders()
-
-        list_tracked_folders = cache(lambda: set(map(os.path.dirname, list_tracked())))
-        saved = save_files(contents, out, checked.right_to_replace, is_expected, is_own=is_own, before=remember)
-        for name in own:
-            record.stamp_own_file(name)
-        record.save()
-        self._hidden.update(map(job.path_of, own) if job else ())
-        return saved
 
     def _draft(self, request: RunRequest) -> Draft:
         draft = in_lane_here(self.runner.draft(request))
@@ -568,11 +516,6 @@ async def _add_to_chain(chain: StepChain, name: str, inputs: StepInputs, end: _S
 def _builds_extensions(task: Task, first: Step) -> bool:
     """The binaries of such a step are no results, so only steps in the same sandbox get them."""
     return first.path == "setup.py" and "build_ext" in task.args
-
-
-def _digest_arguments(step: StepRun) -> bytes:
-    arguments = [one.arguments for one in settings_of(step.task.workspace).steps]
-    return digest("step arguments", repr((step.task.args, arguments)).encode())
 
 
 def _name_step(step: Step) -> str:

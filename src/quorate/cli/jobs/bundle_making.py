@@ -34,6 +34,7 @@ from quorate.publishing import making
 from quorate.publishing.decisions import Consent, Decisions, read_decisions
 from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
+from quorate.publishing.project_results import save_results
 from quorate.publishing.project_runs import ProjectChoices, open_project
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.request import RunRequest
@@ -118,7 +119,7 @@ def run_project(
         def save(record: RunRecord) -> list[SavedFile]:
             saves.append(record)
             foreground.on_interruption("interrupted; the same command continues without repeating the finished steps")
-            saved = project.save(runs[-1], where.folder, record)
+            saved = save_results(project.record, runs[-1], where.folder, record)
             if hosted:
                 hosted.saved.extend(file.place for file in saved if file.how != "withheld")
             return saved
