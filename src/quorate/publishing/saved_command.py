@@ -1,7 +1,7 @@
 """Reads and writes `quorate.toml`, which keeps the command of the current directory, and what it withholds.
 
 The file is shared through git, so it may come from a stranger. It has no key for any option of a network, and
-`cli/jobs/saved_permissions.py` guards the keys that reach beyond the project.
+`saved_permissions.py` guards the keys that reach beyond the project.
 """
 
 from __future__ import annotations

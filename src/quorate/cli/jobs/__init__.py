@@ -2,5 +2,5 @@
 
 A job passes `run`, `job_draft`, `quote`, `progress` and `result_output`. `run_here` runs it on this machine instead,
 and `bundle_making` prints what `quorate.publishing` makes of that run. `compute` has the commands for existing jobs.
-`project_run` adds the options of `quorate.toml`, which `saved_permissions` guards.
+`project_run` adds the options of `quorate.toml`.
 """

@@ -13,19 +13,19 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from quorate.cli.jobs import bundle_making, saved_permissions
+from quorate.cli.jobs import bundle_making
 from quorate.cli.jobs.run_here import refuse_network_options
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.converters import typed_path
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
-from quorate.cli.terminal import render, standard_input
+from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.wall_clock import now_ms
 from quorate.errors import BadText, ContradictoryOptions
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.publishing import decisions
+from quorate.publishing import decisions, saved_permissions
 from quorate.publishing.project_record import read_clock_ms
 from quorate.publishing.saved_command import SavedCommand, edit_command, format_command, read_command, write_command
 from quorate.texts.strict_parsers import moment_of, ms_of
@@ -79,7 +79,7 @@ def run_in_project(
     used = command if result_options.bundle else replace(command, disclose=result_options.disclose)
     typed = list(saved_permissions.list_permissions(SavedCommand(program=command.program, **given)))
     saved_permissions.require_steps_inside(used)
-    saved_permissions.require_permissions(used, typed)
+    saved_permissions.require_permissions(used, typed, confirmation.asker(default=False))
 
     def on_drafted() -> None:
         if result_options.save:

@@ -8,6 +8,7 @@ from typing import Any
 from quorate.cli.jobs.error_sentences import find_job_command
 from quorate.cli.terminal import confirmation, render
 from quorate.errors import BadTable
+from quorate.files.file_formatting import quote_words
 from quorate.tables.doubts import UnclearTable
 
 _LINES_MAX = 10
@@ -22,7 +23,7 @@ def describe_choices(error: BadTable) -> dict[str, Any]:
     choices = []
     for choice in error.choices:
         arguments = _list_arguments(choice.options)
-        error.fix = error.fix.replace(choice.spellings, confirmation.quote_words(arguments))
+        error.fix = error.fix.replace(choice.spellings, quote_words(arguments))
         choices.append({"options": dict(choice.options), "arguments": arguments, "meaning": choice.meaning})
     return {"choices": choices}
 
@@ -31,7 +32,7 @@ def ask_for_options(error: BadTable, given: Sequence[str]) -> list[str] | None:
     """Ask how to read an unclear table, and return the command with the chosen options, or None without an answer."""
     if not isinstance(error, UnclearTable) or not error.choices:
         return None
-    flags = [confirmation.quote_words(_list_arguments(choice.options)) for choice in error.choices]
+    flags = [quote_words(_list_arguments(choice.options)) for choice in error.choices]
     question = f"{error.field}: {error.message}"
     answers = []
     lines = len(question + _MORE) // _LINE_LETTERS + 2  # with the prompt

@@ -6,10 +6,10 @@ import contextlib
 import functools
 import os
 import re
-import shlex
 from collections.abc import Callable, Sequence
 
 from quorate.client.formatting.units import printable
+from quorate.files.file_formatting import quote_words
 
 typed: list[str] = []
 """The words of the command that runs. `sys.argv` has others in a warm process."""
@@ -118,24 +118,5 @@ def command_of(words: Sequence[str]) -> str:
     return quote_words(("quorate", *words))
 
 
-def quote_words(words: Sequence[str]) -> str:
-    """Return the words as they are typed in a shell."""
-    return " ".join(map(_quoted, words))
-
-
 def _own_count() -> int:
     return typed.index("--") if "--" in typed else len(typed)
-
-
-def _quoted(word: str) -> str:
-    """Quote a word for a shell.
-
-    An error is one printable line with single spaces, so a word with other white space needs escapes.
-    """
-    if word == printable(" ".join(word.split())):
-        return shlex.quote(word)
-    return (
-        "$'"
-        + "".join(chr(byte) if chr(byte).isalnum() and byte < 128 else f"\\x{byte:02x}" for byte in os.fsencode(word))
-        + "'"
-    )

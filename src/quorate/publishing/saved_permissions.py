@@ -11,12 +11,12 @@ import glob
 import hashlib
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.cli.terminal import confirmation
 from quorate.errors import InvalidField, NotAllowed
+from quorate.files.file_formatting import quote_words
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.tilde import expanded
 from quorate.files.user_cache import cache_folder
@@ -75,17 +75,16 @@ def list_permissions(command: SavedCommand) -> Iterator[Permission]:
             yield Permission((option, name), f"reads {_resolve(source)}", _resolve(source))
 
 
-def require_permissions(command: SavedCommand, typed: Sequence[Permission]) -> None:
+def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask: Callable[[str], bool] | None) -> None:
     """Ask once for the permissions that the user has neither typed nor given before. Raise NotAllowed without a yes."""
     given = {one.locate() for one in typed}
     missing = [one for one in list_permissions(command) if not (one.locate() in given or os.path.exists(one.locate()))]
     if not missing:
         return
-    listed = ", ".join(f"{confirmation.quote_words(one.words)} ({one.effect})" for one in missing)
+    listed = ", ".join(f"{quote_words(one.words)} ({one.effect})" for one in missing)
     said = f"quorate.toml has options that you have not yet allowed in this directory: {listed}"
-    ask = confirmation.asker(default=False)
     if not (ask and ask(f"{said}. Allow them from now on?")):
-        options = confirmation.quote_words([word for one in missing for word in one.words])
+        options = quote_words([word for one in missing for word in one.words])
         raise NotAllowed(said, fix=f"remove them from quorate.toml, or allow them by adding to your command: {options}")
     remember_permissions(missing)
 
