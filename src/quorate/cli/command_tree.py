@@ -234,7 +234,7 @@ def everywhere(
     *tokens: Annotated[str, Parameter(show=False, allow_leading_hyphen=True)],
     home: Annotated[Path | None, Parameter(group=EVERYWHERE, show_default=False)] = None,
     purpose: Annotated[str | None, Parameter(name="--as", group=EVERYWHERE, show_default=False)] = None,
-) -> Any:
+) -> list[str]:
     """
     Parameters
     ----------
@@ -251,4 +251,4 @@ def everywhere(
         os.environ[AS_VARIABLE] = purpose
     if home is not None:
         os.environ["QUORATE_HOME"] = str(Path(home_path(str(home))))
-    return app(tokens)
+    return list(tokens)

@@ -12,10 +12,14 @@ import os
 import re
 import sys
 from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
 
 from quorate.cli.terminal import broken_pipe, render
 from quorate.cli.terminal.foreground import farewell, get_termination_signal
 from quorate.errors import DISK_FULL_CODES, BadTable, DiskFull, QuorateError, UnsentFiles, WorldError
+
+if TYPE_CHECKING:
+    from quorate.client.local.places import Place
 
 USAGE = 2
 INTERNAL = 70
@@ -23,13 +27,13 @@ INTERRUPTED = 130
 _GLOBAL_OPTIONS = ("--home", "--as")
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Runs one command; the answer is the exit code."""
+def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> int:
+    """Run one command, and return its exit code. The warm process passes the `place` that has its workers."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
     broken_pipe.outlive_readers()
     try:
-        code = _run(given)
+        code = _run(given, place)
         sys.stdout.flush()
         return code
     except OSError as error:
@@ -45,7 +49,7 @@ def interrupted(given: list[str]) -> int:
     return _end(128 + number if number else INTERRUPTED, "Interrupted", farewell(), given)
 
 
-def _run(given: list[str]) -> int:
+def _run(given: list[str], place: Place | None) -> int:
     from cyclopts import CycloptsError
 
     from quorate.cli.jobs.script_arguments import divided
@@ -55,7 +59,7 @@ def _run(given: list[str]) -> int:
     confirmation.typed[:] = given
     try:
         words = divided(given) or ["--help"]
-        return _dispatch(words, given)
+        return _dispatch(words, place)
     except CycloptsError as error:
         return _end(USAGE, "Usage", f"error: {usage_line(error)}", given)
     except WrongUsage as error:
@@ -65,7 +69,7 @@ def _run(given: list[str]) -> int:
 
         # A table is read before anything is sent or paid, so the command can start again.
         answered = ask_for_options(error, given)
-        return _run(answered) if answered else ended_with(error, given)
+        return _run(answered, place) if answered else ended_with(error, given)
     except QuorateError as error:
         return ended_with(error, given)
     except broken_pipe.ReaderGone as gone:
@@ -82,7 +86,7 @@ def _run(given: list[str]) -> int:
         return _end(INTERNAL, type(error).__name__, said, given)
 
 
-def _dispatch(words: list[str], given: list[str]) -> int:
+def _dispatch(words: list[str], place: Place | None) -> int:
     from quorate.cli.command_tree import app
     from quorate.cli.options.global_options import HELP_ALL
 
@@ -90,15 +94,19 @@ def _dispatch(words: list[str], given: list[str]) -> int:
     own = _own(words)
     app.shows_all_help = HELP_ALL in own
     words = ["--help" if word == HELP_ALL else word for word in own] + words[len(own) :]
-    if words[0] == "run":
-        from quorate.cli.jobs.run import run
+    read: dict[str, Any] = {"exit_on_error": False, "print_error": False, "result_action": "return_value"}
+    # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
+    if any(word.partition("=")[0] in _GLOBAL_OPTIONS for word in own):
+        words = app.meta(_global_options_first(words), **read)
+        if words is None:  # it has printed the help or the version
+            return 0
+    if words[:1] == ["run"]:
+        from quorate.cli.jobs.run import run, run_from
         from quorate.cli.named_options import bind_named_options
 
         if call := bind_named_options(run, words[1:]):
-            return call()
-    # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
-    reader = app.meta if any(word.partition("=")[0] in _GLOBAL_OPTIONS for word in _own(given)) else app
-    answer = reader(_global_options_first(words), exit_on_error=False, print_error=False, result_action="return_value")
+            return run_from(place, *call.args, **call.keywords) if place else call()
+    answer = app(words, **read)
     return answer if isinstance(answer, int) else 0
 
 

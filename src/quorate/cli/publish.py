@@ -15,6 +15,7 @@ app = App(
     name="publish",
     help_epilogue=epilogue(
         "quorate run --save clean.py --then fit.R\nquorate publish paper.zip\n"
+        "quorate publish paper.zip --on lab-server\n"
         "quorate publish paper.zip --withhold data/people.csv\nquorate publish paper.zip --disclose ../regions.csv",
         *ASKED,
         errors.UnreadableFile,
@@ -41,13 +42,15 @@ def publish(
     out: Path | None = None,
     force: bool = False,
     new_clock: bool = False,
+    on: str = "",
+    slurm: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None,
     output: OutputOptions = PLAIN,
 ) -> int:
     """Write the bundle of the command that is saved in quorate.toml.
 
-    This is quorate run --bundle with the saved command, which quorate run --save PROGRAM writes. It runs on this
-    machine. The options add to the saved ones for this bundle only, but what you withhold stays withheld. At a
-    terminal, you are asked which of the outputs that derive from withheld data may be public.
+    This is quorate run --bundle with the saved command, which quorate run --save PROGRAM writes. The options add to
+    the saved ones for this bundle only, but what you withhold stays withheld. At a terminal, you are asked which of the
+    outputs that derive from withheld data may be public.
 
     Parameters
     ----------
@@ -65,6 +68,10 @@ def publish(
         Also run the steps that are unchanged.
     new_clock
         Set the fixed clock of the runs to now, and save it in quorate.toml.
+    on
+        Run and confirm the steps on this SSH host. You are asked for consent here, and your key stays here.
+    slurm
+        Run each step as a Slurm job with these options of sbatch, such as "--time 2:00:00".
     """
     if not os.path.lexists(SAVED_COMMAND_FILE):
         fix = "save your command with quorate run --save PROGRAM, or use quorate run --bundle FILE PROGRAM"
@@ -74,6 +81,13 @@ def publish(
     from quorate.cli.options.job_options import JobOptions
 
     wanted = RunResultOptions(
-        bundle=bundle, out=out, withhold=withhold, disclose=disclose, force=force, new_clock=new_clock
+        bundle=bundle,
+        out=out,
+        withhold=withhold,
+        disclose=disclose,
+        force=force,
+        new_clock=new_clock,
+        on=on,
+        slurm=slurm,
     )
     return run_in_project((), JobOptions(file=file), wanted, "", output)

@@ -37,6 +37,7 @@ from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
     from quorate.execute.models.split.worker_messages import TailNeeds
+    from quorate.scripts.request import RunRequest
 
 PROTECTIONS = ("commitment", "encryption", "ownership_proof")
 
@@ -151,6 +152,7 @@ class Draft:
         name: The name in your own list of jobs. It stays on this machine.
         origin: Where on this machine the job was drafted. It stays on this machine.
         on_unsent: What to do if the script needs files that were not uploaded.
+        request: What the user has asked for, with the files that they have agreed to send. It stays on this machine.
         listed_name: The name under which the node lists the job. The node and everyone who may see the job can read it.
         finish: For a job on secret shares, the steps that the client applies to the outputs. It is stored with the
             job's keys.
@@ -216,6 +218,7 @@ class Draft:
     is_placed: bool = False
     started_ms: Millis | None = None
     hold: Literal["named", "usual", "shrunk"] = "named"
+    request: RunRequest | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -316,7 +319,7 @@ class Draft:
             for name in self.__dataclass_fields__
             if name
             not in ("module", "dependencies", "input", "protections", "name", "listed_name", "hold", *self.left_open)
-            and name not in ("origin", "on_unsent", "lanes", "vote", "needs_catalogue_build")
+            and name not in ("origin", "on_unsent", "request", "lanes", "vote", "needs_catalogue_build")
         }
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING
 
 from quorate.client.drafting.lane_choice import open_lanes
@@ -21,10 +20,10 @@ if TYPE_CHECKING:
 async def find_native_request(client: Client, draft: Draft, view: JobView) -> RunRequest | None:
     """Return the request that runs `draft` natively, if the job of `view` lacked room for its results, the user has
     named neither that limit nor the runtime, and enough providers offer more."""
-    lanes, on_unsent = open_lanes(draft), draft.on_unsent
+    lanes = open_lanes(draft)
     if view.outcome != "output_limit" or view.kind == NATIVE or "output_bytes" not in draft.left_open:
         return None
-    if lanes is None or lanes.native_loss or not isinstance(on_unsent, partial):
+    if lanes is None or lanes.native_loss or draft.request is None:
         return None
     # Natively these would lose anonymity, the jury or the sealing of their data, which only the user may give up.
     if lanes.is_anonymous or not draft.private or draft.data or draft.local_files:
@@ -36,5 +35,4 @@ async def find_native_request(client: Client, draft: Draft, view: JobView) -> Ru
         return None
     if quoted.error or native.limits.output_bytes <= INLINE_TOTAL_BYTES_MAX:
         return None
-    request: RunRequest = on_unsent.args[0]  # it has the files that the user has agreed to send
-    return replace(request, runtime="native")
+    return replace(draft.request, runtime=NATIVE)

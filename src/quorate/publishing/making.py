@@ -3,8 +3,8 @@
 The bundle of a project holds what its run has read instead (`project_bundles.py`), and is written here too.
 
 maker = BundleMaker(path, withheld, progress)    # refuses a bad place before anything runs
-with maker.run_first(request) as first:          # fixes the recipe, and runs until no file is missing
-    made = maker.publish(first)                  # runs the recipe again, compares, signs and writes
+first = maker.run_first(request, runner)         # fixes the recipe, and runs until no file is missing
+made = maker.publish(first)                      # runs the recipe again, compares, signs and writes
 """
 
 from __future__ import annotations
@@ -12,11 +12,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import itertools
 import os
 import re
 import time
-from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
@@ -31,7 +30,6 @@ from quorate.bundle.verify import BundleCheck
 from quorate.client.draft import Draft
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of
-from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.local.local_run import (
     RanHere,
     arun_here,
@@ -46,12 +44,12 @@ from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.records.clock_and_seed_check import NO_SECRET, has_drawn_secrets
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
+from quorate.client.run_loop import run_until_complete
 from quorate.client.wall_clock import now_ms
 from quorate.execute.blocking import run_blocking
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.model.codec import encode
-from quorate.model.program import NATIVE
 from quorate.model.units import MIB, Millis
 from quorate.publishing import withholding
 from quorate.publishing.derived_outputs import require_none_withheld
@@ -141,8 +139,8 @@ class LocalRunner:
         self.progress = progress
         self.out = out
 
-    def draft(self, request: RunRequest) -> Draft:
-        """Return the job of the request."""
+    def draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
+        """Return the job of the request. A run on this machine has no use for a budget."""
         return builder_of(request).proof(OWN.method).build()
 
     def announce(self, draft: Draft) -> None:
@@ -171,37 +169,33 @@ class BundleMaker:
         self._salts: dict[str, str] = {}
         require_free_place(path, self._key)
 
-    @contextlib.contextmanager
-    def run_first(self, request: RunRequest, runner: LocalRunner | None = None) -> Iterator[FirstRun]:
-        """Run the script, and again for as long as a run finds further files that it needs.
+    def run_first(self, request: RunRequest, runner: LocalRunner) -> FirstRun:
+        """Run the script until it lacks no file. The caller closes the run, which removes its large results.
 
-        The large results of the run exist until the block ends. Raises a UserError, a JobError or a WorldError.
+        Raises a UserError, a JobError or a WorldError.
         """
-        runner = runner or LocalRunner(self._progress)
-        request = self._complete_request(request)
-        allowance = RunAllowance(None, request.files, request.folders)
-        for attempt in itertools.count():
-            draft = runner.draft(request)
-            on_unsent = draft.on_unsent
-            draft, recipe = self._fix_recipe(in_lane_here(draft), has_named_seed=request.seed is not None)
+        request = self._add_withheld_files(request)
+        first = runner.draft(request)
+
+        def attempt(given: Draft) -> FirstRun:
+            draft, recipe = self._fix_recipe(in_lane_here(given), has_named_seed=request.seed is not None)
             self.review_recipe(recipe)
-            if attempt == 0:
+            if given is first:
                 warn_of_open_edition(recipe.recipe, self._progress)
             draft = with_machine_limits(draft, runner.out)
             began = time.monotonic()
             runner.announce(draft)
-            with contextlib.closing(runner.follow(partial(arun_here, draft, None, destination=runner.out))) as ran:
-                elapsed_ms = int(1000 * (time.monotonic() - began))
+            ran = runner.follow(partial(arun_here, draft, None, destination=runner.out))
+            elapsed_ms = int(1000 * (time.monotonic() - began))
+            with contextlib.ExitStack() as on_error:
+                on_error.callback(ran.close)
                 self.review_result(ran.elements[0])
-                try:
-                    RunRecord(draft.origin, ran.elements).require_complete(on_unsent)
-                except RunAgain as again:
-                    request = again.request
-                    allowance.next_budget(request)
-                    runner.announce_repeat(again.describe())
-                    continue
-                yield FirstRun(draft, ran, elapsed_ms, recipe)
-                return
+                RunRecord(draft.origin, ran.elements).require_complete(given.on_unsent)
+                on_error.pop_all()
+            return FirstRun(draft, ran, elapsed_ms, recipe)
+
+        allowance = RunAllowance(None, request.files, request.folders)
+        return run_until_complete(first, attempt, runner.draft, runner.announce_repeat, allowance)
 
     def review_recipe(self, run: RecipeRun) -> None:
         """Let a subclass refuse a recipe before it runs."""
@@ -239,14 +233,12 @@ class BundleMaker:
             check = publish(large_folder, complete, result, signing, additions=additions)
         return _describe_bundle(self._path, check, did_of_key(self._key), result, opening)
 
-    def _complete_request(self, request: RunRequest) -> RunRequest:
-        """Choose the runtime, and add the withheld files that the request does not name."""
+    def _add_withheld_files(self, request: RunRequest) -> RunRequest:
+        """Add the withheld files that the request does not name."""
         named = {placed(name)[0] for name in (*request.files, *request.folders)}
         unnamed = [name for name in self._withheld if os.path.exists(name) and placed(name)[0] not in named]
-        # Only the runtime native has a seed that an edit of the files leaves alone, which `rerun --from` needs.
         return dataclasses.replace(
             request,
-            runtime=request.runtime or NATIVE,
             files=(*request.files, *(name for name in unnamed if not os.path.isdir(name))),
             folders=(*request.folders, *filter(os.path.isdir, unnamed)),
         )

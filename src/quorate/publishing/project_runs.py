@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -40,6 +40,7 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import element_of
 from quorate.client.results.large_files import FolderSource, LargeContent, RunFolderSource, list_contents
+from quorate.client.run_loop import run_until_complete
 from quorate.environments.conda.c_libraries import C_SUFFIXES
 from quorate.errors import ContradictoryOptions
 from quorate.execute.blocking import run_blocking
@@ -54,7 +55,6 @@ from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.model.large_files import LargeFile, LocalFile
-from quorate.model.program import NATIVE
 from quorate.model.run_settings import SEPARATE_STEPS_FILE, Step
 from quorate.model.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
 from quorate.model.trap import RunStatus
@@ -62,7 +62,7 @@ from quorate.model.units import HOUR_MS, MIB, Millis
 from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
-from quorate.publishing.project_record import ProjectRecord, open_record
+from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs, open_record
 from quorate.publishing.project_view import ProjectView, is_users_file, show_project
 from quorate.publishing.recipe_runs import require_bundle_terms
 from quorate.publishing.step_results import StepInputs, StepResult, StepRun
@@ -71,10 +71,9 @@ from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.named_files import is_code
 
-DEFAULT_SEED = 0
-"""A seed that followed from the files would change the numbers with each edit."""
 ALWAYS_MAKE = "--always-make"
 PROGRESS_S = 30
+_Outcome = TypeVar("_Outcome")
 _StepEnd = tuple[StepResult, Callable[[LargeFile], Path]]
 """A result, and the function that returns the place of one of its large files."""
 
@@ -136,6 +135,7 @@ class Project:
         if choices.array:  # the results of an earlier, larger array must not reach the step that combines them
             choices = choices._replace(excluded=(*choices.excluded, Path(ELEMENTS_FOLDER)), beside_step=None)
         self._request = request
+        self._used = request
         self._choices = choices
         self._folders = contextlib.ExitStack()
         self._has_run: set[str] = set()
@@ -151,68 +151,69 @@ class Project:
 
         Raises a UserError, a JobError or a WorldError.
         """
-        given = self._request
-        request = dataclasses.replace(
-            self.record.add_found(given),
-            runtime=NATIVE,
-            seed=DEFAULT_SEED if given.seed is None else given.seed,
-            is_observed=True,
-        )
+        return self._run_until_complete(self._attempt, is_observed=True)
+
+    def send(self, submit: Callable[[ProjectRun], _Outcome], allowance: RunAllowance) -> _Outcome:
+        """Have `submit` run the steps elsewhere, again if it raises RunAgain. It gets a run that has no steps yet."""
+        return self._run_until_complete(lambda draft: submit(self._prepare(draft)), allowance, is_observed=False)
+
+    def _run_until_complete(
+        self, attempt: Callable[[Draft], _Outcome], allowance: RunAllowance | None = None, *, is_observed: bool
+    ) -> _Outcome:
+        request = dataclasses.replace(self.record.add_found(self._request), is_observed=is_observed)
+        if not is_observed:
+            request = dataclasses.replace(request, recorded=find_recorded_inputs(self._request))
         if array := self._choices.array:  # they are not `named`, because a pattern gives no consent to publish them
-            request = dataclasses.replace(request, files=[*dict.fromkeys((*request.files, *array.inputs))])
-        allowance = RunAllowance(None, request.files, request.folders)
-        draft = self._draft(request)
+            request = dataclasses.replace(request, files=(*request.files, *array.inputs))
+        draft = self._redraft(request, allowance.budget_micro if allowance else None)
         self._choices.on_drafted(draft)
         if self._choices.is_forced:
             self.record.state.checks.clear()
         self._set_clock()
-        while True:
-            self.runner.announce(draft)
-            run = self._run_draft(draft)
-            if self._choices.unsent and self._request.needed != "skip":
-                require_none_sought(run.steps, self._choices.unsent)
-            try:
-                checked = RunRecord(run.draft.origin, run.ran.elements)
-                if draft.on_unsent and (tools := checked.lacked_tools()):
-                    draft.on_unsent(tools)
-                if self._needs_other_sandboxes(run):
-                    continue
-                draft, request = self._add_found_code(run, request)
-                if draft is not run.usual:
-                    continue
-                checked.require_complete(draft.on_unsent)
-            except RunAgain as again:
-                request = dataclasses.replace(
-                    again.request, files=[*dict.fromkeys((*request.files, *again.request.files))]
-                )
-                allowance.next_budget(request)
-                self.runner.announce_repeat(again.describe())
-                draft = self._draft(request)
-                continue
-            if run.ran.elements[0].ok and len(run.steps) < len(StepChain(run.task).groups):
-                self._accepts_lack = True
-                self.runner.announce_repeat("the later steps run without what was missing")
-                continue
-            self._explain_failure(run)
-            self._check_array(run)
-            if run.ran.elements[0].ok:
-                sources = (run.view.sources[path] for path in run.inputs if path in run.view.sources)
-                self.record.keep_last_run(given, request, [*map(os.path.relpath, sources)])
-            return run
+        allowance = allowance or RunAllowance(None, self._used.files, self._used.folders)
+        return run_until_complete(draft, attempt, self._redraft, self.runner.announce_repeat, allowance)
+
+    def _redraft(self, request: RunRequest, budget_micro: int | None) -> Draft:
+        """Draft the request with all files that earlier runs of this command have needed."""
+        self._used = dataclasses.replace(request, files=[*dict.fromkeys((*self._used.files, *request.files))])
+        return self._draft(self._used, budget_micro)
+
+    def _attempt(self, draft: Draft) -> ProjectRun:
+        """Run or skip the steps once. Raises RunAgain if that run does not count."""
+        self.runner.announce(draft)
+        run = self.runner.follow(partial(self._run_steps, self._prepare(draft)))
+        if self._choices.unsent and self._request.needed != "skip":
+            require_none_sought(run.steps, self._choices.unsent)
+        checked = RunRecord(run.draft.origin, run.ran.elements)
+        if draft.on_unsent and (tools := checked.lacked_tools()):
+            draft.on_unsent(tools)
+        if reason := self._change_sandboxes(run) or self._add_found_code(run):
+            raise RunAgain(self._used, reason=reason)
+        checked.require_complete(draft.on_unsent)
+        is_ok = run.ran.elements[0].ok
+        if is_ok and len(run.steps) < len(StepChain(run.task).groups):
+            self._accepts_lack = True
+            raise RunAgain(self._used, reason="the later steps run without what was missing")
+        self._explain_failure(run)
+        self._check_array(run)
+        if is_ok:
+            sources = (run.view.sources[path] for path in run.inputs if path in run.view.sources)
+            self.record.keep_last_run(self._request, self._used, [*map(os.path.relpath, sources)])
+        return run
 
     def repeat(self, run: ProjectRun, tree: JobTree) -> ProjectRun:
         """Run the steps of `run` on other files, without showing their output."""
         self._accepts_lack = True
         view = run.view._replace(tree=tree)
-        return run_blocking(self._run_steps(run.usual, run.draft, run.task, view, watch=None))
+        return run_blocking(self._run_steps(run._replace(view=view), watch=None))
 
     def forget_results(self) -> None:
         """Make each step run once more, even if its stored result seems to be right."""
         self._choices = self._choices._replace(is_forced=True)
         self._has_run.clear()
 
-    def _draft(self, request: RunRequest) -> Draft:
-        draft = in_lane_here(self.runner.draft(request))
+    def _draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
+        draft = in_lane_here(self.runner.draft(request, budget_micro))
         require_bundle_terms(draft)
         return dataclasses.replace(runnable_here(draft), choices=())
 
@@ -225,7 +226,8 @@ class Project:
             moment = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(state.clock_ms // 1000))
             self.runner.progress("clock", f"the steps' clock starts at {moment}; --new-clock sets it to now")
 
-    def _run_draft(self, usual: Draft) -> ProjectRun:
+    def _prepare(self, usual: Draft) -> ProjectRun:
+        """Return the run before its first step. All that decides its results is fixed here, for every place."""
         assert usual.origin is not None
         draft = with_machine_limits(
             dataclasses.replace(usual, started_ms=Millis(self.record.state.clock_ms)), self.runner.out
@@ -233,7 +235,7 @@ class Project:
         draft = self._share_memory(usual, draft)
         task = build_task(draft)
         settings = settings_of(task.workspace)
-        scripts = [_name_step(step) for step in settings.steps]
+        scripts = [name_step(step) for step in settings.steps]
         view = show_project(read_tree(task), usual.origin, self._request, scripts, self.record, self._choices.excluded)
         is_shared = self._shares_sandbox or _builds_extensions(task, settings.steps[0])
         marks = {ARRAY_FILE: msgspec.json.encode(self._choices.array)} if self._choices.array else {}
@@ -249,7 +251,7 @@ class Project:
             )
             settings = replace(settings, steps=tuple(steps))
         task = _announce_startup_code(with_tree(task, view.tree, settings), view)
-        return self.runner.follow(partial(self._run_steps, usual, draft, task, view))
+        return ProjectRun(usual, draft, task, view, (), RanHere((), (), 0), self._choices.place)
 
     def _share_memory(self, usual: Draft, draft: Draft) -> Draft:
         """Elements divide this machine's memory. Under Slurm, neither this machine nor the allocation may count."""
@@ -261,25 +263,23 @@ class Project:
             memory_bytes = max(memory_bytes, draft.limits.memory_bytes // count // MIB * MIB)
         return dataclasses.replace(draft, limits=replace(draft.limits, memory_bytes=memory_bytes))
 
-    async def _run_steps(
-        self, usual: Draft, draft: Draft, task: Task, view: ProjectView, watch: Watch | None
-    ) -> ProjectRun:
+    async def _run_steps(self, run: ProjectRun, watch: Watch | None) -> ProjectRun:
         """Run or skip each step in turn, until one fails or has lacked something."""
+        draft = run.draft
+        view = run.view
         assert draft.origin is not None
         folder = LocalResultFolder(self.runner.out)
         self._folders.callback(folder.close)
-        task = with_tree(task, view.tree, settings_of(task.workspace))
+        task = with_tree(run.task, view.tree, settings_of(run.task.workspace))
         chain = StepChain(replace(task, result_folder=str(folder.path), is_observed=True))
         origin = replace(draft.origin, sent=(*view.drafted, *view.tree.files, *view.tree.folders, *view.hidden))
-        run = ProjectRun(
-            usual, dataclasses.replace(draft, origin=origin), task, view, (), RanHere((), (), 0), self._choices.place
-        )
+        run = run._replace(draft=dataclasses.replace(draft, origin=origin), task=task, steps=())
         skipped: list[str] = []
         async with self._open_engine(draft) as get_engine:
             must_stop = False
             while not (chain.is_finished or must_stop):
                 due = [StepInputs(one, chain.outputs) for one in chain.prepare_together()]
-                names = [*map(_name_step, chain.groups[len(run.steps)])]
+                names = [*map(name_step, chain.groups[len(run.steps)])]
                 ends = {inputs: stored for inputs in due if (stored := self._find_unchanged(inputs))}
                 if watch and (count := sum(inputs.entry_name not in self._has_run for inputs in ends)):
                     skipped += [f"{plural(count, 'element')} of {names[0]}"] if chain.next_folder else names
@@ -299,7 +299,7 @@ class Project:
         self, engine: NativeScripts, run: ProjectRun, chain: StepChain, due: Sequence[StepInputs], watch: Watch | None
     ) -> dict[StepInputs, _StepEnd]:
         """Run one step, or elements of an array. An element that fails does not stop the others, whose work is kept."""
-        names = some([*map(_name_step, chain.groups[len(run.steps)])])
+        names = some([*map(name_step, chain.groups[len(run.steps)])])
         if not chain.next_folder:
             if watch and chain.groups[1:]:
                 self.runner.progress("running", WaitingNote(names))
@@ -403,8 +403,8 @@ class Project:
             self.runner.progress("skipped", f"{some(names)}: unchanged")
             names.clear()
 
-    def _needs_other_sandboxes(self, run: ProjectRun) -> bool:
-        """Return whether the steps must run again in another way, and say why."""
+    def _change_sandboxes(self, run: ProjectRun) -> str:
+        """Choose another way to run the steps if they need that, and return the reason."""
         step = run.steps[-1]
         done = step.result.done
         if (
@@ -414,8 +414,8 @@ class Project:
             and not step.folder
         ):
             self._shares_sandbox = True
-            said = f"{printable(step.name)} leaves links or files in /tmp, so all steps run again in one sandbox"
-        elif (
+            return f"{printable(step.name)} leaves links or files in /tmp, so all steps run again in one sandbox"
+        if (
             self._remakes_all
             and step.name == "make"
             and done.exit_code
@@ -423,29 +423,22 @@ class Project:
             and any(list_recorded(done, kind) for kind in ("hosts", "sockets", "programs"))
         ):
             self._remakes_all = False
-            said = "a rule needs the network or a missing program, so make keeps the targets that are up to date"
-        else:
-            return False
-        self.runner.announce_repeat(said)
-        return True
+            return "a rule needs the network or a missing program, so make keeps the targets that are up to date"
+        return ""
 
-    def _add_found_code(self, run: ProjectRun, request: RunRequest) -> tuple[Draft, RunRequest]:
-        """Return the draft of `run`, or a new one if it has read scripts or pickles that need other packages."""
+    def _add_found_code(self, run: ProjectRun) -> str:
+        """Add the scripts and pickles that the run has read. Return a reason to run again if they need packages."""
         view = run.view
         found = [path for path in sorted(run.inputs - view.drafted) if _may_need_packages(path, view.tree.files[path])]
         if not found:
-            return run.usual, request
+            return ""
         names = [named_as(path, view.sources[path]) for path in found]
-        request = dataclasses.replace(request, files=(*request.files, *names))
-        draft = self._draft(request)
+        draft = self._redraft(dataclasses.replace(self._used, files=names), None)
         tree = read_tree(build_task(draft))
         compared = [path for path in tree.files if path in found or not is_users_file(path)]
         if draft.module == run.usual.module and all(tree.files[path] == view.tree.files.get(path) for path in compared):
-            return run.usual, request
-        self.runner.announce_repeat(
-            f"that run did not have the packages of {some([*map(name_of, found)])}; it runs again with them"
-        )
-        return draft, request
+            return ""
+        return f"that run did not have the packages of {some([*map(name_of, found)])}; it runs again with them"
 
     def _check_array(self, run: ProjectRun) -> None:
         require_combined(run.steps)
@@ -518,7 +511,7 @@ def _builds_extensions(task: Task, first: Step) -> bool:
     return first.path == "setup.py" and "build_ext" in task.args
 
 
-def _name_step(step: Step) -> str:
+def name_step(step: Step) -> str:
     """Return the script of a step. It is the owner of what the step writes, whatever its arguments are."""
     return step.path.removesuffix(LAUNCHER_SUFFIX) or step.kind
 

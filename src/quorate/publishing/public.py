@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from types import UnionType
-from typing import TYPE_CHECKING, TypeAlias, cast, get_args
+from typing import TYPE_CHECKING, Any, TypeAlias, cast, get_args
 
 from quorate.errors import InvalidField
 from quorate.files.user_notes import StatusNote
@@ -51,7 +51,8 @@ def make_bundle(
 
     This is `quorate run SCRIPT --bundle BUNDLE` without its output. Paths start at the current directory. The bundle
     shows its readers every file that the script reads, unless you withhold it. Steps that are unchanged since their
-    last run in this directory are skipped. Errors name the command's options.
+    last run in this directory are skipped. What you do not pass comes from `quorate.toml`, as for the command. Errors
+    name the command's options.
 
     Args:
         script: A script in Python, R, Julia or shell, a notebook, or "make".
@@ -88,12 +89,14 @@ def make_bundle(
         made = quorate.make_bundle("study.py", "study.zip", files=["visits.csv"])
         print(made.signer, [file.path for file in made.report.data])
     """
-    from quorate.environments.version_options import version_options
+    from quorate.publishing import recipes
     from quorate.publishing.decisions import Consent, read_decisions, save_before_run
     from quorate.publishing.making import require_script
     from quorate.publishing.project_bundles import ProjectBundleMaker
     from quorate.publishing.project_runs import ProjectChoices
-    from quorate.scripts.request import RunRequest
+    from quorate.publishing.saved_command import SavedCommand
+    from quorate.publishing.saved_permissions import list_permissions, require_permissions
+    from quorate.texts.strict_parsers import ms_of
 
     _require_type(str | os.PathLike, "a path", script=script, bundle=bundle)
     _require_type(bool, "True or False", nearest_versions=nearest_versions, skip_missing=skip_missing)
@@ -109,27 +112,32 @@ def make_bundle(
     folder = _as_path(out)
     if folder and os.path.lexists(folder) and not folder.is_dir():
         raise InvalidField(f"{folder} is not a directory", field="out", fix="pass a directory")
-    versions = version_options(as_of, nearest_versions, _as_path(packages_from), Path(script).parent)
-    request = RunRequest(
-        program=os.fspath(script),
-        arguments=arguments,
-        then=_list_names("then", then),
-        files=_list_names("files", files),
-        folders=_list_names("dirs", dirs),
-        environment=env or {},
-        inputs=(stdin,),
-        seed=seed,
-        cores=cores,
-        versions=versions._replace(packages=tuple(_list_names("packages", packages))),
-        needed="skip" if skip_missing else "ask",
-        readers="",
-        note=lambda line: notes("note", line),
-    )
+    source = _as_path(packages_from)
+    options: dict[str, Any] = {
+        "then": _list_names("then", then),
+        "file": _list_names("files", files),
+        "dir": _list_names("dirs", dirs),
+        "env": tuple(f"{name}={value}" for name, value in (env or {}).items()),
+        "seed": seed,
+        "cores": cores,
+        "as_of": as_of,
+        "nearest_versions": nearest_versions,
+        "packages_from": source and str(source),
+        "package": _list_names("packages", packages),
+        "skip_missing": skip_missing,
+    }
+    typed = {name: value for name, value in options.items() if value != recipes.DEFAULTS[name]}
+    command = recipes.choose_named_command([os.fspath(script), *arguments], typed, notes)
+    command = recipes.add_typed_options(command, typed)
+    require_permissions(command, list(list_permissions(SavedCommand(**typed))), ask=None)
+    request = recipes.make_recipe(command, "project", is_own=True)
+    request = dataclasses.replace(request, inputs=(stdin,), readers="", note=lambda line: notes("note", line))
+    clock_ms = ms_of(command.clock) if command.clock and not new_clock else None
     withheld = _list_names("withhold", withhold)
     disclosed = _list_names("disclose", disclose)
     save_before_run(withheld, notes)
     maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions(withheld, disclosed)), notes)
-    made = maker.make(request, ProjectChoices(has_new_clock=new_clock, is_forced=force), folder)
+    made = maker.make(request, ProjectChoices(clock_ms, has_new_clock=new_clock, is_forced=force), folder)
     return dataclasses.replace(made, notes=tuple(notes.lines))
 
 

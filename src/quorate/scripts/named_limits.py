@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
+import math
+
 import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.units import AMOUNT_MAX
+
+SECONDS_MAX = 10**6
 
 
 class NamedLimits(msgspec.Struct, frozen=True, kw_only=True):
@@ -16,3 +23,28 @@ class NamedLimits(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def named(self) -> dict[str, int]:
         return {name: amount for name, amount in msgspec.structs.asdict(self).items() if amount is not None}
+
+
+def require_milliseconds(option: str, seconds: float) -> int:
+    """Return the duration in milliseconds. Raises InvalidField if it is out of range."""
+    if not math.isfinite(seconds) or not 0.001 <= seconds <= SECONDS_MAX:
+        said = f"a duration of {seconds:g} seconds is out of range"
+        limit = f"0.001 to {SECONDS_MAX} seconds"
+        raise InvalidField(said, field=option, limit=limit, fix="pass a number of seconds in this range")
+    return round(seconds * 1000)
+
+
+def require_amounts(**given: tuple[str, int | None, int]) -> dict[str, int]:
+    """Check and scale the amounts that were given. Each field has its option, value and unit."""
+    return {
+        field: require_amount(name, count, unit) for field, (name, count, unit) in given.items() if count is not None
+    }
+
+
+def require_amount(option: str, count: int, unit: int = 1) -> int:
+    """Return so many units. Raises InvalidField if the count is out of range."""
+    most = AMOUNT_MAX // unit
+    if not 1 <= count <= most:
+        said = f"the value {count} is out of range"
+        raise InvalidField(said, field=option, limit=f"1 to {most}", fix="pass a number in this range")
+    return count * unit

@@ -90,6 +90,8 @@ class RunRequest:
     note: Callable[[str], None] = lambda line: None
     recorded: Sequence[str] = ()
     """The files that an observed run of the same command has read. They are needed, whatever the text says."""
+    is_trial: bool = False
+    """Whether it runs on this machine to predict a job, and therefore not with the seed and runtime of a bundle."""
     is_observed: bool = False
     """Whether the run sees the user's project. It then gets most files unasked, and consent comes before publishing."""
 

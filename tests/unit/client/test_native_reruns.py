@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -43,7 +42,7 @@ async def test_only_an_open_limit_that_providers_can_raise_moves_the_script(
         return SimpleNamespace(limits=SimpleNamespace(output_bytes=offered_mib * MIB)), SimpleNamespace(error="")
 
     plain = Job.builder().wasm(guests.ANSWER).private_input(b"").with_ownership_proof().build()
-    usual = {"lanes": LANES, "left_open": frozenset({"output_bytes"}), "on_unsent": partial(print, REQUEST)}
+    usual = {"lanes": LANES, "left_open": frozenset({"output_bytes"}), "request": REQUEST}
     client: Any = SimpleNamespace(fit=fit)
     view: Any = SimpleNamespace(outcome=outcome, kind="wasm")
     found = await find_native_request(client, replace(plain, **(usual | changes)), view)  # type: ignore[arg-type]

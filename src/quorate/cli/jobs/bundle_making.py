@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
@@ -9,8 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate import errors
-from quorate.cli.jobs.job_draft import request_of, with_options
+from quorate.cli.jobs.job_draft import draft_request, request_of
 from quorate.cli.jobs.job_ids import job_named, with_sender
+from quorate.cli.jobs.named_files import refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination
 from quorate.cli.jobs.run_here import LocalRun, announce, follow_shown, forced_here, hand_out
 from quorate.cli.jobs.run_summary import holding_notes
@@ -23,9 +26,10 @@ from quorate.cli.terminal import confirmation, foreground, render
 from quorate.cli.terminal.bundle_summary import announce_bundle
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.draft import Draft
-from quorate.client.drafting.request_to_job import builder_of
+from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
@@ -35,7 +39,7 @@ from quorate.publishing.decisions import Consent, Decisions, read_decisions
 from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
 from quorate.publishing.project_results import save_results
-from quorate.publishing.project_runs import ProjectChoices, open_project
+from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.request import RunRequest
 
@@ -55,8 +59,8 @@ class _ShownRunner(LocalRunner):
         self._announced: bytes | None = None
         self.live = PassingOn(with_output=where.stdout is None)
 
-    def draft(self, request: RunRequest) -> Draft:
-        return with_options(builder_of(request), self._options, request)
+    def draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
+        return draft_request(self._options, request, budget_micro)
 
     def announce(self, draft: Draft) -> None:
         if draft.module != self._announced:
@@ -86,12 +90,13 @@ def run_project(
     where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
     if options.runtime not in ("", NATIVE):
         return _bundle_in_webassembly(words, options, result_options, where, output)
-    options = forced_here(options, "")
+    options = options if options.away else forced_here(options, "")
+    request = request_of(options, words, "project")
     if result_options.is_detached:
         from quorate.cli.hosts.starting import start_run  # other runs should not wait for this
 
         parse_array(result_options.seeds, "", options.seed)  # a mistake should not cost a login
-        return start_run(request_of(options, words), options, result_options, output, clock_ms, on_drafted)
+        return start_run(request, options, result_options, output, clock_ms, on_drafted)
     runner = _ShownRunner(options, where, output)
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None
     choices = ProjectChoices(
@@ -104,6 +109,9 @@ def run_project(
         on_drafted=lambda draft: on_drafted(),
         place=place,
     )
+    if options.away:
+        with holding_notes(), open_project(request, choices, runner) as project:
+            return _run_at_providers(project, options, where, output)
     maker = None
     if result_options.bundle:
         from quorate.publishing.project_bundles import ProjectBundleMaker  # a plain run should not wait for this
@@ -111,12 +119,12 @@ def run_project(
         maker = ProjectBundleMaker(result_options.bundle, _gather_consent(result_options), runner.progress)
         choices = maker.extend(choices)
     began = time.monotonic()
-    with holding_notes(), open_project(request_of(options, words), choices, runner) as project:
+    with holding_notes(), open_project(request, choices, runner) as project:
         first = project.run()
         runs = [first]
         saves: list[RunRecord] = []
 
-        def save(record: RunRecord) -> list[SavedFile]:
+        def save(record: RunRecord, parts: Sequence[Element]) -> list[SavedFile]:
             saves.append(record)
             foreground.on_interruption("interrupted; the same command continues without repeating the finished steps")
             saved = save_results(project.record, runs[-1], where.folder, record)
@@ -129,11 +137,36 @@ def run_project(
             made, run = maker.publish_run(project, first)
             runs.append(run)
             if run is not first and saves:  # the project must show the results of the bundle
-                save(RunRecord(run.draft.origin, run.ran.elements))
+                save(RunRecord(run.draft.origin, run.ran.elements), run.ran.elements)
             return {} if hosted else {"bundle": announce_bundle(made, is_json=output.json)}
 
         shown = LocalRun(first.draft, first.ran, int(1000 * (time.monotonic() - began)))
-        return hand_out(shown, where, output, runner.live, publish if maker else None, save)
+        return hand_out(shown, where._replace(save=save), output, runner.live, publish if maker else None)
+
+
+def _run_at_providers(project: Project, options: JobOptions, where: Destination, output: OutputOptions) -> int:
+    """Have providers run the project's steps as one job and vote, and deliver its result like that of any job."""
+    from quorate.cli.jobs.run import reporting_cost, run_as_job
+    from quorate.publishing import project_jobs
+
+    refuse_withheld([os.curdir], "away")
+    allowance = RunAllowance(options.budget, options.file, options.dir)
+
+    def submit(run: ProjectRun) -> int:
+        draft = project_jobs.draft_job(run)
+        refuse_withheld([run.view.sources[path] for path in run.view.drafted & run.view.sources.keys()], "away")
+
+        def review(record: RunRecord, parts: Sequence[Element]) -> None:
+            record.require_complete(draft.on_unsent)
+            project_jobs.require_separate_steps(run, parts[0])
+
+        def save(record: RunRecord, parts: Sequence[Element]) -> list[SavedFile]:
+            return save_results(project.record, project_jobs.add_result(run, parts[0]), where.folder, record)
+
+        return run_as_job(draft, options, where._replace(review=review, save=save), "", output, allowance)
+
+    with reporting_cost(allowance, is_free=False):
+        return project.send(submit, allowance)
 
 
 def _gather_consent(options: RunResultOptions) -> Consent:
@@ -187,7 +220,9 @@ def run_and_publish(
     """Show the first run of `maker`, and call `publish` if it succeeds. `publish` returns further fields for --json."""
     options = forced_here(options, "")
     runner = _ShownRunner(options, where, output)
-    with holding_notes(), maker.run_first(request_of(options, words), runner) as first:
+    with holding_notes(), contextlib.ExitStack() as stack:
+        first = maker.run_first(request_of(options, words, "bundle"), runner)
+        stack.callback(first.ran.close)
         run = LocalRun(first.draft, first.ran, first.elapsed_ms)
         return hand_out(run, where, output, runner.live, partial(publish, first))
 
@@ -199,6 +234,9 @@ def require_local_script(options: JobOptions, words: Sequence[str], *, has_each:
             fix = "run the job without --bundle, and then run quorate receipt --bundle FILE"
             option = name.rstrip("_").replace("_", "-")
             cause = "--bundle"
+            if not words:
+                cause = "the saved command"
+                fix = f"omit --{option}, or use quorate run --away, which sends it to providers"
             if has_each:
                 cause = "--each alone"
                 fix = f"omit --{option}, or use quorate run --each PATTERN --away SCRIPT, which goes to providers"

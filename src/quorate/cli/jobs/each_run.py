@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from quorate import errors
 from quorate.cli.jobs import run_summary
-from quorate.cli.jobs.job_draft import is_proved, request_of, tier_asked, with_options
-from quorate.cli.jobs.named_files import find_overlap, list_module_inputs, list_withheld
+from quorate.cli.jobs.job_draft import draft_request, is_proved, request_of, tier_asked, with_options
+from quorate.cli.jobs.named_files import find_overlap, list_module_inputs, refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
 from quorate.cli.jobs.run_here import forced_here, is_on_own_server
 from quorate.cli.options.bundle_options import RunResultOptions
@@ -21,10 +20,9 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import FOR_BUYING, JobOptions
 from quorate.cli.terminal import foreground, render
 from quorate.client.blocking import connect
-from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
-from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
+from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
 from quorate.client.each.file_drafts import EachFile, FileDrafts, find_files
 from quorate.client.each.file_results import Ending, FileResults, open_results
 from quorate.client.each.file_runs import FileRuns
@@ -113,18 +111,9 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
     builder = builder_of(request)
     template = with_options(builder, options, request)
     if not here:
-        _refuse_withheld([*inputs, *map(name_of, template.origin.sent if template.origin else ())])
+        refuse_withheld([*inputs, *map(name_of, template.origin.sent if template.origin else ())], "each")
 
-    def draft_script(one: RunRequest) -> Draft:
-        return with_options(builder_of(one), options, one)
-
-    return FileDrafts(files, request, builder, template, draft_script)
-
-
-def _refuse_withheld(inputs: Iterable[str | os.PathLike[str]]) -> None:
-    if withheld := find_overlap(inputs, list_withheld()):
-        said = f"quorate.toml withholds {withheld} or a file in it, so it cannot go to providers"
-        raise errors.PolicyRefused(said, field="each", fix="leave that file out, or run the command on this machine")
+    return FileDrafts(files, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
 
 
 def _show_log(output: OutputOptions, text: str) -> None:

@@ -7,7 +7,6 @@ the option.
 from __future__ import annotations
 
 import dataclasses
-import math
 import os
 import re
 from collections.abc import Sequence
@@ -19,6 +18,7 @@ import msgspec
 from quorate.cli.jobs.buy_options import give_way_to_buy
 from quorate.cli.jobs.named_files import list_named_files
 from quorate.cli.jobs.run_summary import FewNotes
+from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import FOR_SHARES, FOR_SPLIT, JobOptions
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import confirmation, render, standard_input
@@ -36,23 +36,22 @@ from quorate.client.drafting.request_to_job import (
 )
 from quorate.client.drafting.script_lanes import refuse_native_options
 from quorate.client.results.array_elements import lines_of
-from quorate.environments.version_options import VersionOptions, suggest_earlier_date, version_options
+from quorate.environments.version_options import suggest_earlier_date
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_labels import labels_of
-from quorate.model.units import AMOUNT_MAX, HOUR_MS, KIB, MIB
+from quorate.model.units import KIB, MIB
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_called, tier_named
 from quorate.publishing.project_record import find_recorded_inputs
+from quorate.publishing.recipes import DEFAULTS, Purpose, make_recipe, name_limits
+from quorate.publishing.saved_command import SavedCommand
+from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
 from quorate.scripts.steps.unsupported_programs import variables_for
 from quorate.verify.methods import OWN, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")
-SECONDS_MAX = 10**6
-HOURS_MIN = 0.001
-HOURS_MAX = 24
-OWN_HOURS_MAX = 24 * 365
 
 
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
@@ -66,8 +65,12 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
         builder = applied_builder(options, program, rest, public=not tier_asked(options).wraps_keys)
         return with_options(builder.everyday(limits_of(options)), options, RunRequest(program=program))
     request = request_of(options, words)
-    request = dataclasses.replace(request, recorded=find_recorded_inputs(request))
-    return with_options(builder_of(request), options, request)
+    return draft_request(options, dataclasses.replace(request, recorded=find_recorded_inputs(request)), options.budget)
+
+
+def draft_request(options: JobOptions, request: RunRequest, budget_micro: int | None) -> Draft:
+    """Return the draft of a request with the options of the command, but with this budget."""
+    return with_options(builder_of(request), dataclasses.replace(options, budget=budget_micro), request)
 
 
 def _applies_function(options: JobOptions, program: Path, words: Sequence[str]) -> bool:
@@ -212,25 +215,22 @@ def operators_of(names: str | None) -> tuple[str, ...]:
 
 
 def budget_of(micro: int | None) -> int | None:
-    return None if micro is None else _amount("budget", micro)
+    return None if micro is None else require_amount("budget", micro)
 
 
-def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
-    """Build the request that says what to run, with which files and limits. This may read standard input."""
+def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "job") -> RunRequest:
+    """Return the recipe of the command, with what only the command line can give. This may read standard input."""
     refuse_contradictions(options)
     readers = _readers(options)
     options = dataclasses.replace(options, public=not tier_asked(options).wraps_keys)
     program, arguments = _command(options, words)
-    versions = _versions(options, program)
-    return RunRequest(
+    command = _describe_command(options, os.fspath(program), arguments)
+    request = make_recipe(command, purpose, is_own=options.proof == OWN.method)
+    as_of = request.versions.as_of
+    return dataclasses.replace(
+        request,
         program=program,
-        arguments=[_text("arguments", word) for word in (*arguments, *options.arg)],
-        files=options.file or _named_by_command(options, arguments),
-        folders=options.dir,
-        data=options.data,
-        environment=dict(map(_variable, options.env)) | variables_for(options.render_to, options.octave),
-        runtime=options.runtime,
-        cores=None if options.cores is None else _amount("cores", options.cores),
+        files=request.files or _named_by_command(options, arguments),
         same_processor=options.same_processor,
         container=bool(options.container),
         use_entrypoint=options.use_entrypoint,
@@ -239,40 +239,31 @@ def request_of(options: JobOptions, words: Sequence[str]) -> RunRequest:
         one_in=options.one_in,
         public=options.public,
         anonymous=options.anonymous,
-        without=options.without,
-        limits=limits_of(options),
-        needed=_needed(options),
-        fetch="anywhere" if options.fetch_private else "internet" if options.fetch else "",
         ask=confirmation.asker(),
         readers=readers,
         command_with=confirmation.command_with,
-        seed=options.seed,
-        then=[_text("then", command) for command in options.then],
-        versions=versions,
-        note=FewNotes(lambda: suggest_earlier_date(versions.as_of, Path(program).parent) if versions.as_of else ""),
+        note=FewNotes(lambda: suggest_earlier_date(as_of, Path(program).parent) if as_of else ""),
         inputs=_inputs(options),
     )
 
 
+def list_typed(options: JobOptions | RunResultOptions) -> dict[str, Any]:
+    """Return the options that differ from their defaults, by field name. Paths become text."""
+    values = ((field, getattr(options, field.name)) for field in dataclasses.fields(options))
+    typed = {field.name: value for field, value in values if value != field.default}
+    return {name: str(value) if isinstance(value, Path) else value for name, value in typed.items()}
+
+
+def _describe_command(options: JobOptions, program: str = "", arguments: Sequence[str] = ()) -> SavedCommand:
+    typed = {name: value for name, value in list_typed(options).items() if name in DEFAULTS}
+    return SavedCommand(program=program, arguments=(*arguments, *options.arg), **typed)
+
+
 def _refuse_script_options(options: JobOptions) -> None:
-    refuse_script_options(_needed(options), options.seed)
-    refuse_step_options(options.then, _versions(options, "."), variables_for(options.render_to, options.octave))
-    refuse_native_options(RunRequest(program="", cores=options.cores, same_processor=options.same_processor))
-
-
-def _versions(options: JobOptions, program: Path | str) -> VersionOptions:
-    if options.python_version and not re.fullmatch(r"\d\.\d\d?", options.python_version):
-        raise InvalidField(
-            f"{options.python_version[:40]!r} is not a Python version of the form MAJOR.MINOR",
-            field="python-version",
-            fix="pass a version such as --python-version 3.8",
-        )
-    given = version_options(options.as_of, options.nearest_versions, options.packages_from, Path(program).parent)
-    return given._replace(python=options.python_version, packages=options.package)
-
-
-def _needed(options: JobOptions) -> Literal["ask", "send", "skip"]:
-    return "send" if options.send_needed else "skip" if options.skip_missing else "ask"
+    request = make_recipe(_describe_command(options), "job", is_own=options.proof == OWN.method)
+    refuse_script_options(request.needed, request.seed)
+    refuse_step_options(request.then, request.versions, variables_for(options.render_to, options.octave))
+    refuse_native_options(dataclasses.replace(request, same_processor=options.same_processor))
 
 
 def _readers(options: JobOptions) -> str:
@@ -321,28 +312,6 @@ def refuse_contradictions(options: JobOptions) -> None:
         raise ContradictoryOptions("--array-seconds needs --array", field="array-seconds", fix="use --run-seconds")
 
 
-def _variable(entry: str) -> tuple[str, str]:
-    name, equals, value = _text("env", entry).partition("=")
-    if not name or not (equals or name in os.environ):
-        what = (
-            f"the environment variable {name[:40]} is not set in this shell"
-            if name
-            else "the environment variable has no name"
-        )
-        raise InvalidField(what, field="env", fix="pass --env NAME=value")
-    return name, value if equals else _text("env", os.environ[name])
-
-
-def _text(name: str, word: str) -> str:
-    try:
-        word.encode()
-    except UnicodeEncodeError:
-        raise InvalidField(
-            "the value contains bytes that are not valid UTF-8", field=name, fix="send these bytes in a file"
-        ) from None
-    return word
-
-
 def _inputs(options: JobOptions) -> list[bytes]:
     """Read the standard input of each run."""
     if options.array is not None:
@@ -364,76 +333,28 @@ def _read(source: Path, name: str) -> bytes:
 
 
 def limits_of(options: JobOptions) -> AskedLimits:
-    given = {
-        "memory_bytes": ("memory-mib", options.memory_mib, MIB),
-        "fuel": ("fuel", options.fuel, 1),
-        "output_bytes": ("output-kib", options.output_kib, KIB),
-    }
-    limits = _amounts(given) | _milliseconds_of({"run": options.run_seconds})
-    if options.hours is not None:
-        most = OWN_HOURS_MAX if options.proof == OWN.method else HOURS_MAX
-        if not HOURS_MIN <= options.hours <= most:
-            limit = f"{HOURS_MIN} to {most} hours"
-            raise InvalidField(
-                f"a time limit of {options.hours:g} hours is out of range",
-                field="hours",
-                limit=limit,
-                fix="pass a number of hours in this range",
-            )
-        limits["run_ms"] = round(options.hours * HOUR_MS)
-    return AskedLimits(**limits)
+    return AskedLimits(**name_limits(_describe_command(options), is_own=options.proof == OWN.method).named)
 
 
 def resources_of(options: JobOptions) -> dict[str, int]:
     """Return the machine requirements that the user has given, by field name."""
-    given = {
-        "cpu_cores": ("cpu-cores", options.cores or options.cpu_cores, 1),
-        "storage_bytes": ("storage-mib", options.storage_mib, MIB),
-        "bandwidth_bytes_per_s": ("bandwidth-kib", options.bandwidth_kib, KIB),
-        "gpu_units": ("gpu-units", options.gpu_units, 1),
-    }
-    return _amounts(given)
-
-
-def _amounts(given: dict[str, tuple[str, int | None, int]]) -> dict[str, int]:
-    """Check and scale the amounts that were given. `given` maps each field to its option, value and unit."""
-    return {field: _amount(name, count, unit) for field, (name, count, unit) in given.items() if count is not None}
+    return require_amounts(
+        cpu_cores=("cpu-cores", options.cores or options.cpu_cores, 1),
+        storage_bytes=("storage-mib", options.storage_mib, MIB),
+        bandwidth_bytes_per_s=("bandwidth-kib", options.bandwidth_kib, KIB),
+        gpu_units=("gpu-units", options.gpu_units, 1),
+    )
 
 
 def clocks_of(options: JobOptions) -> dict[str, int]:
-    named = {"match": options.match_seconds, "transfer": options.transfer_seconds, "verify": options.verify_seconds}
-    clocks = _milliseconds_of(named | {"prove": options.prove_seconds})
-    if options.array_seconds is not None:
-        clocks["run_ms"] = _milliseconds("array-seconds", options.array_seconds)
-    return clocks
-
-
-def _milliseconds_of(named: dict[str, float | None]) -> dict[str, int]:
-    return {
-        f"{name}_ms": _milliseconds(f"{name}-seconds", seconds)
-        for name, seconds in named.items()
-        if seconds is not None
-    }
-
-
-def _milliseconds(name: str, seconds: float) -> int:
-    if not math.isfinite(seconds) or not 0.001 <= seconds <= SECONDS_MAX:
-        raise InvalidField(
-            f"a duration of {seconds:g} seconds is out of range",
-            field=name,
-            limit=f"0.001 to {SECONDS_MAX} seconds",
-            fix="pass a number of seconds in this range",
-        )
-    return round(seconds * 1000)
-
-
-def _amount(name: str, count: int, unit: int = 1) -> int:
-    most = AMOUNT_MAX // unit
-    if not 1 <= count <= most:
-        raise InvalidField(
-            f"the value {count} is out of range", field=name, limit=f"1 to {most}", fix="pass a number in this range"
-        )
-    return count * unit
+    given = (
+        ("match_ms", "match-seconds", options.match_seconds),
+        ("transfer_ms", "transfer-seconds", options.transfer_seconds),
+        ("verify_ms", "verify-seconds", options.verify_seconds),
+        ("prove_ms", "prove-seconds", options.prove_seconds),
+        ("run_ms", "array-seconds", options.array_seconds),
+    )
+    return {field: require_milliseconds(option, seconds) for field, option, seconds in given if seconds is not None}
 
 
 def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) -> None:

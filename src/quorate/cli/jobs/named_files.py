@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from quorate.errors import PolicyRefused
 from quorate.model.workspace import path_fault
 
 
@@ -24,6 +25,15 @@ def list_module_inputs(arguments: Sequence[str]) -> list[str]:
     named = [name for name in list_named_files(["", *arguments]) if not is_secret(Path(name), Path())]
     withheld = list_withheld() if named else []
     return [name for name in named if not find_overlap([name], withheld)]
+
+
+def refuse_withheld(inputs: Iterable[str | os.PathLike[str]], option: str) -> None:
+    """Raise PolicyRefused if the `option` would send a withheld file to providers."""
+    if withheld := find_overlap(inputs, list_withheld()):
+        what = "a file of this project" if withheld == os.curdir else f"{withheld} or a file in it"
+        said = f"quorate.toml withholds {what}, so it cannot go to providers"
+        fix = "run the command on this machine" + ("" if withheld == os.curdir else ", or leave that file out")
+        raise PolicyRefused(said, field=option, fix=fix)
 
 
 def list_withheld() -> list[Path]:

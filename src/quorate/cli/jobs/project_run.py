@@ -8,77 +8,99 @@ import select
 import stat
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
-import msgspec
 from msgspec.structs import replace
 
 from quorate.cli.jobs import bundle_making
+from quorate.cli.jobs.job_draft import list_typed
 from quorate.cli.jobs.run_here import refuse_network_options
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.converters import typed_path
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.job_options import FOR_NETWORKS, JobOptions
 from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.wall_clock import now_ms
-from quorate.errors import BadText, ContradictoryOptions
+from quorate.errors import ContradictoryOptions
 from quorate.files.file_formatting import some
-from quorate.files.project_files import SAVED_COMMAND_FILE
+from quorate.model.program import NATIVE
 from quorate.publishing import decisions, saved_permissions
+from quorate.publishing.making import require_script
 from quorate.publishing.project_record import read_clock_ms
+from quorate.publishing.recipes import (
+    DEFAULTS,
+    PROJECT_SEED,
+    add_typed_options,
+    choose_named_command,
+    choose_saved_command,
+)
 from quorate.publishing.saved_command import SavedCommand, edit_command, format_command, read_command, write_command
 from quorate.texts.strict_parsers import moment_of, ms_of
 
-_DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(SavedCommand)}
 _PATHS = ("input", "packages_from", "out")
-_OF_PROJECT = ("seed", "clock", "withhold", "private_outputs", "public_outputs")
-_RIVALS = {
-    "hours": ("run_seconds",),
-    "run_seconds": ("hours",),
-    "skip_missing": ("send_needed", "fetch", "fetch_private"),
-    "send_needed": ("skip_missing",),
-    "fetch": ("skip_missing",),
-    "fetch_private": ("skip_missing",),
-}
-"""For a typed option, the saved ones that it replaces, because they cannot be used together."""
+_FOR_VOTES = (
+    "away",
+    "budget",
+    "replication",
+    "threshold",
+    "operators",
+    "region",
+    "bond",
+    "name",
+    "label",
+    "match_seconds",
+    "transfer_seconds",
+    "verify_seconds",
+)
+"""The options of a network that leave the recipe as it is."""
 _Options = TypeVar("_Options", JobOptions, RunResultOptions)
 
 
 def run_in_project(
-    words: Sequence[str], options: JobOptions, result_options: RunResultOptions, key: str, output: OutputOptions
+    words: Sequence[str],
+    options: JobOptions,
+    result_options: RunResultOptions,
+    key: str,
+    output: OutputOptions,
+    *,
+    here: bool = False,
 ) -> int:
     """Run the program that `words` name, or else the saved command. With --save, write the command to the file."""
     is_named = bool(words or options.container or options.wasm)
-    has_each = bool(result_options.each) and not result_options.bundle
-    if not result_options.save:
-        _save_decisions(result_options, output)
-    if is_named and not result_options.save:
-        bundle_making.require_local_script(options, words, has_each=has_each)
-        refuse_network_options(options, key)
-        return bundle_making.run_project(words, options, result_options, output, clock_ms=None)
+    is_saved = result_options.save or not is_named
     if result_options.save:
         _refuse_unsavable(options, key, reads_input=is_named)
-    saved = read_command()
-    given = _list_given(options) | _list_given(result_options)
-    given = {name: str(value) if name in _PATHS else value for name, value in given.items() if name in _DEFAULTS}
-    base = _choose_base(saved or SavedCommand(), words)
-    if result_options.new_clock:
-        base = replace(base, clock=moment_of(now_ms() // 1000 * 1000))
-    command = _join(
-        decisions.apply_disclosed(base, result_options.withhold, result_options.disclose), given, options.arg
+    _refuse_options(words, options, result_options, key, here=here)
+    if not result_options.save:
+        _save_decisions(result_options, output)
+    if not is_saved and options.runtime not in ("", NATIVE):  # this is no project run
+        return bundle_making.run_project(words, options, result_options, output, clock_ms=None)
+    given = {
+        name: value for name, value in (list_typed(options) | list_typed(result_options)).items() if name in DEFAULTS
+    }
+    base = (
+        choose_saved_command(words)
+        if is_saved
+        else choose_named_command(words, given, print_progress(is_json=output.json))
     )
+    if result_options.new_clock and (is_saved or base.clock):
+        base = replace(base, clock=moment_of(now_ms() // 1000 * 1000))
+    command = decisions.apply_disclosed(base, result_options.withhold, result_options.disclose)
+    command = add_typed_options(command, given | {"arguments": options.arg})
+    saved = read_command() if is_saved or base.clock else None
     text = ""
     if result_options.save:
-        command = replace(command, clock=command.clock or moment_of(read_clock_ms()))
+        command = replace(command, seed=command.seed or PROJECT_SEED, clock=command.clock or moment_of(read_clock_ms()))
         text = "" if command == saved else format_command(command)
-    elif result_options.new_clock:
-        text = edit_command(base)
+    elif result_options.new_clock and saved:
+        text = edit_command(replace(saved, clock=base.clock))
 
     # Consent to publish has no use in a run without a bundle, so nobody is asked for it then.
     used = command if result_options.bundle else replace(command, disclose=result_options.disclose)
     typed = list(saved_permissions.list_permissions(SavedCommand(program=command.program, **given)))
-    saved_permissions.require_steps_inside(used)
+    if is_saved:
+        saved_permissions.require_steps_inside(used)
     saved_permissions.require_permissions(used, typed, confirmation.asker(default=False))
 
     def on_drafted() -> None:
@@ -91,20 +113,35 @@ def run_in_project(
             _announce(saved, command, is_clock_only=not result_options.save, output=output)
 
     options = dataclasses.replace(_apply(options, used), arg=())
-    if options.input is None and options.array is None:
+    if is_saved and options.input is None and options.array is None:
         _warn_of_unread_input()
         options = dataclasses.replace(options, input=Path(os.devnull))
-    words = (typed_path(used.program), *used.arguments)
-    bundle_making.require_local_script(options, words, has_each=has_each)
-    refuse_network_options(options, key)
+    words = (typed_path(used.program) if is_saved else used.program, *used.arguments)
+    require_script(words[0], words[1:])
+    clock_ms = ms_of(used.clock) if used.clock else None
     return bundle_making.run_project(
-        words,
-        options,
-        _apply(result_options, used),
-        output,
-        clock_ms=ms_of(used.clock) if used.clock else None,
-        on_drafted=on_drafted,
+        words, options, _apply(result_options, used), output, clock_ms=clock_ms, on_drafted=on_drafted
     )
+
+
+def _refuse_options(
+    words: Sequence[str], options: JobOptions, wanted: RunResultOptions, key: str, *, here: bool
+) -> None:
+    """Raise a UserError for an option of a network, unless --away sends the saved command to providers."""
+    is_away = options.away and not words
+    if is_away:
+        typed = [*list_typed(options), *list_typed(wanted), *(["here"] if here else []), *(["key"] if key else [])]
+        refused = (*FOR_NETWORKS, "privacy", "here", "key", "bundle", "on", "slurm", "withhold")
+        if name := next((name for name in typed if name in refused and name not in _FOR_VOTES), ""):
+            option = name.rstrip("_").replace("_", "-")
+            said = f"--{option} cannot be used when --away sends the saved command to providers"
+            fix = "omit one of them"
+            if name == "bundle":
+                fix = "omit --bundle, and then run quorate receipt --bundle FILE"
+            raise ContradictoryOptions(said, field=option, fix=fix)
+        options = dataclasses.replace(options, **{name: getattr(JobOptions, name) for name in _FOR_VOTES})
+    bundle_making.require_local_script(options, words, has_each=bool(wanted.each) and not wanted.bundle)
+    refuse_network_options(options, key)
 
 
 def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
@@ -116,26 +153,9 @@ def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
     saved_permissions.remember_permissions(list(permissions))
 
 
-def _choose_base(saved: SavedCommand, words: Sequence[str]) -> SavedCommand:
-    """Return the saved command, or a new one for the program in `words` that keeps what belongs to the project."""
-    if words:
-        kept = {name: getattr(saved, name) for name in _OF_PROJECT}
-        return SavedCommand(program=words[0], arguments=tuple(words[1:]), **kept)
-    if not saved.program:
-        fix = "save your command with quorate run --save PROGRAM"
-        raise BadText("missing key `program`", field=SAVED_COMMAND_FILE, fix=fix)
-    return saved
-
-
-def _list_given(options: JobOptions | RunResultOptions) -> dict[str, Any]:
-    """Return the options that differ from their defaults, by field name."""
-    values = ((field, getattr(options, field.name)) for field in dataclasses.fields(options))
-    return {field.name: value for field, value in values if value != field.default}
-
-
 def _refuse_unsavable(options: JobOptions, key: str, *, reads_input: bool) -> None:
     """Raise a UserError for anything that would affect this run, but not the next run from the file."""
-    names = [name for name in _list_given(options) if name not in _DEFAULTS and name != "arg"]
+    names = [name for name in list_typed(options) if name not in DEFAULTS and name != "arg"]
     if names or key:
         option = names[0].rstrip("_").replace("_", "-") if names else "key"
         said = f"--{option} cannot be used with --save, which saves a script's run on this machine"
@@ -151,26 +171,10 @@ def _refuse_unsavable(options: JobOptions, key: str, *, reads_input: bool) -> No
         raise ContradictoryOptions(said, field="save", fix="pass a regular file with --input FILE")
 
 
-def _join(base: SavedCommand, given: dict[str, Any], arguments: tuple[str, ...]) -> SavedCommand:
-    """Return the command with the typed options. They replace its single values, and extend its lists."""
-    values = {rival: _DEFAULTS[rival] for name in given for rival in _RIVALS.get(name, ())}
-    values["seed"] = base.seed or 0
-    for name, value in given.items():
-        if name == "then":
-            values[name] = (*base.then, *value)
-        elif name == "env":
-            values[name] = tuple({entry.partition("=")[0]: entry for entry in (*base.env, *value)}.values())
-        elif isinstance(value, tuple):
-            values[name] = tuple(dict.fromkeys((*getattr(base, name), *value)))
-        else:
-            values[name] = value
-    return replace(base, arguments=(*base.arguments, *arguments), **values)
-
-
 def _apply(options: _Options, command: SavedCommand) -> _Options:
     """Return the options with the values of the command."""
     values = {
-        field.name: getattr(command, field.name) for field in dataclasses.fields(options) if field.name in _DEFAULTS
+        field.name: getattr(command, field.name) for field in dataclasses.fields(options) if field.name in DEFAULTS
     }
     paths = {name: Path(typed_path(values[name])) for name in _PATHS if values.get(name) is not None}
     return dataclasses.replace(options, **(values | paths))

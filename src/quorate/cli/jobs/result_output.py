@@ -38,7 +38,6 @@ from quorate.verify.methods import method_named
 if TYPE_CHECKING:
     from quorate.cli.jobs.live_log import LiveLog
     from quorate.client.client import Client
-    from quorate.client.records.draft_origin import OnUnsent
     from quorate.client.results.array_elements import Element
     from quorate.client.results.result import Result
     from quorate.model.stark import StarkStatement
@@ -49,21 +48,21 @@ class Destination(NamedTuple):
     """Says where the program's files and standard output go. None means the default place.
 
     With `exit_code`, the command exits with the program's exit code. Without `saves_files`, no files are saved.
-    `on_failure` is called if the program has exited with an error or has panicked, before its result is delivered.
+    `review` sees a result before it is delivered, and raises RunAgain or a UserError if that must not stand. `save`
+    replaces the usual way of saving its files.
     """
 
     folder: Path | None = None
     stdout: Path | None = None
     exit_code: bool = False
-    on_unsent: OnUnsent | None = None
     saves_files: bool = True
-    on_failure: Callable[[], None] | None = None
+    review: Callable[[RunRecord, Sequence[Element]], None] = lambda record, parts: record.require_complete(None)
+    save: Callable[[RunRecord, Sequence[Element]], list[SavedFile]] | None = None
 
-    def require_complete(self, record: RunRecord, parts: Sequence[Element]) -> None:
-        """Raise RunAgain or a UserError if the run may have lacked files."""
-        record.require_complete(self.on_unsent)
-        if self.on_failure and any(part.status in (RunStatus.NONZERO_EXIT, RunStatus.UNREACHABLE) for part in parts):
-            self.on_failure()
+    def save_files(self, record: RunRecord, parts: tuple[Element, ...]) -> list[SavedFile]:
+        if self.save:
+            return self.save(record, parts)
+        return save_files(files_of(parts), self.folder, record.right_to_replace, record.is_expected)
 
 
 def destination(out: Path | None, *, older: bool = False) -> Destination:
@@ -137,7 +136,7 @@ async def write_result(
         view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
-    where.require_complete(record, parts)
+    where.review(record, parts)
     log = await client.logs(view.job) if view.program_failed else b""
     error = bad_end(view, client.genesis.caps.limits, parts, log, origin)
     facts = _trust_as_data(found, view) | record.as_data()
@@ -156,9 +155,8 @@ async def write_result(
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
     # The files come first, because a reader such as `head` may end this command.
-    files, notes = files_of(parts), record.notes()  # later notes would take a saved file for one that the run lacked
-    save = partial(save_files, files, where.folder, record.right_to_replace, record.is_expected)
-    saved = await save_with_progress(files, save, json=output.json)
+    notes = record.notes()  # later notes would take a saved file for one that the run lacked
+    saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:

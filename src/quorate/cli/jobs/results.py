@@ -107,7 +107,8 @@ def result(
         said = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
         raise errors.ContradictoryOptions(said, field="sealed", fix="omit --sealed")
     where = destination(result_options.out, older=decrypt)._replace(exit_code=result_options.exit_code)
-    where = where._replace(on_unsent=accept_any_run) if result_options.skip_missing else where
+    if result_options.skip_missing:
+        where = where._replace(review=lambda record, parts: record.require_complete(accept_any_run))
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)

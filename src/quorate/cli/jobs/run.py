@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -30,6 +30,7 @@ from quorate.cli.terminal.foreground import with_client
 from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.client.formatting.run_endings import blame_hold
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.market.amount_formatting import in_credits
@@ -38,11 +39,12 @@ from quorate.node.home import has_no_user, home_path
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
+    from quorate.client.records.run_record_check import RunRecord
+    from quorate.client.results.array_elements import Element
     from quorate.model.views import JobView
 
 SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""
-ROOM = "space for its results in WebAssembly"
 
 PROGRAM_HELP = (
     "What to run, then its arguments: a .py, .ipynb, .R, .Rmd, .jl, .sh, .wasm, .wat, .go, .rs or .onnx file; make; "
@@ -81,6 +83,7 @@ REFUSALS = (
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run sales.py --file sales.csv --here\nquorate run study.py "
     "--bundle study.zip\nquorate run --save --withhold people.csv clean.py --then fit.R\nquorate run\n"
+    "quorate run --away\n"
     "quorate run --on lab-server fit.R --bundle fit.zip\n"
     'quorate run --on cluster --slurm "--time 2:00:00" --seeds 1-200 sim.py --then sum.py\n'
     "quorate run --each 'part*.mp4' --container ffmpeg.tar -- ffmpeg -i {} small.mp4\n"
@@ -125,6 +128,19 @@ def run(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Run a program here or on other machines, print its output, and save the files that it made."""
+    return run_from(HERE, *words, options=options, result_options=result_options, here=here, key=key, output=output)
+
+
+def run_from(
+    place: Place,
+    *words: str,
+    options: JobOptions,
+    result_options: RunResultOptions,
+    here: bool,
+    key: str,
+    output: OutputOptions,
+) -> int:
+    """Carry out `quorate run`. What runs on this machine without a node runs in `place`."""
     from quorate.cli.jobs.job_draft import tier_asked
 
     if key:
@@ -136,7 +152,7 @@ def run(
     if _is_project_run(words, options, result_options):
         from quorate.cli.jobs.project_run import run_in_project
 
-        return run_in_project(words, options, result_options, key, output)
+        return run_in_project(words, options, result_options, key, output, here=here)
     if runner := products.job_runner(tier_asked(options)):
         return runner.run(options, words, result_options, here, key, output)
     if not here and has_no_user(home_path()):
@@ -147,7 +163,7 @@ def run(
         return runner.run(options, words, result_options, here, key, output)
     where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
     with holding_notes():
-        return _run_until_complete(words, options, where, here, key, output)
+        return _run_program(words, options, where, key, output, place if here else None)
 
 
 def _is_job_for_each(words: tuple[str, ...], options: JobOptions) -> bool:
@@ -189,63 +205,63 @@ def _refuse_fetch(options: JobOptions, what: str) -> None:
         raise errors.ContradictoryOptions(said, field="fetch", fix="use quorate run without --key")
 
 
-def _run_until_complete(
-    words: tuple[str, ...], options: JobOptions, where: Destination, here: bool, key: str, output: OutputOptions
+def _run_program(
+    words: tuple[str, ...],
+    options: JobOptions,
+    where: Destination,
+    key: str,
+    output: OutputOptions,
+    place: Place | None,
 ) -> int:
-    """Run the program, and run it again for as long as a run has lacked files that the user agrees to send."""
-    from quorate.cli.jobs.job_draft import with_options
-    from quorate.client.drafting.request_to_job import builder_of
-    from quorate.client.drafting.unsent_files import RunAgain
+    """Run a program that is no project run: in `place`, or else as a job of the network."""
+    from quorate.cli.jobs.job_draft import draft_request
+    from quorate.client.run_loop import run_until_complete
 
-    if here:
-        from quorate.cli.jobs.run_here import forced_here, is_for_node, passing_on, stand_in
+    if place:
+        from quorate.cli.jobs.run_here import forced_here, is_for_node, passing_on, run_without_node
         from quorate.client.local.local_run import in_lane_here
 
         options = forced_here(options, key)
-    draft = _draft(options, words, key, output)
-    live = passing_on(draft, where) if here else None
-    reruns = RunAllowance(options.budget, options.file, options.dir)
+    first = _draft(options, words, key, output)
+    live = passing_on(first, where) if place else None
+    allowance = RunAllowance(options.budget, options.file, options.dir)
 
-    def once() -> int:
+    def attempt(draft: Draft) -> int:
+        # A key names one job, so there is no second one with more files.
+        reviewed = where if key else where._replace(review=partial(_review, draft, options, where))
         ready = in_lane_here(draft) if live else draft
-        if live and not is_for_node(ready):
-            return stand_in(draft, ready, where, output, live)
-        return _run_as_job(ready, options, where, key, output, reruns)
+        if place and live and not is_for_node(ready):
+            return run_without_node(draft, ready, reviewed, output, live, place)
+        return run_as_job(ready, options, reviewed, key, output, allowance)
 
-    with _reporting_cost(reruns, is_free=here):
-        while True:
-            # A key names one job, so there is no second one with more files.
-            if not key:
-                on_failure = None if where.exit_code else partial(_run_again_with_named_files, draft, options)
-                where = where._replace(on_unsent=draft.on_unsent, on_failure=on_failure)
-            try:
-                return once()
-            except RunAgain as again:
-                request = again.request
-                said = again.describe("natively") if again.lacked == ROOM else again.describe()
-            options = dataclasses.replace(options, budget=reruns.next_budget(request))
-            render.note_field("again", said)
-            if live:
-                live.again()
-            draft = with_options(builder_of(request), options, request)
+    def announce_repeat(reason: str) -> None:
+        render.note_field("again", reason)
+        if live:
+            live.again()
+
+    with reporting_cost(allowance, is_free=bool(place)):
+        return run_until_complete(first, attempt, partial(draft_request, options), announce_repeat, allowance)
 
 
-def _run_again_with_named_files(draft: Draft, options: JobOptions) -> None:
-    """Raise RunAgain if a WASI command has failed without any files, although its arguments name some.
+def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRecord, parts: Sequence[Element]) -> None:
+    """Raise RunAgain if the run lacked files, or if a WASI command has failed without those that its arguments name.
 
-    They are not sent at once, because an argument may name the output of an earlier run. That file would then change
+    Those are not sent at once, because an argument may name the output of an earlier run. That file would then change
     the program's random numbers, and so the result of a command that is only repeated.
     """
     from quorate.cli.jobs.named_files import list_module_inputs
     from quorate.client.drafting.unsent_files import RunAgain
     from quorate.execute.kinds import kind_of
     from quorate.model.job import INPUT_BYTES_MAX
+    from quorate.model.trap import RunStatus
 
-    reads_files = kind_of(draft.program).is_module and "files" in draft.program.given
-    allows_second_job = not (options.budget or options.array or options.anonymous or options.buy or options.resume)
-    if not (reads_files and allows_second_job and isinstance(draft.on_unsent, partial)):
+    record.require_complete(draft.on_unsent)
+    request = draft.request
+    has_failed = any(part.status in (RunStatus.NONZERO_EXIT, RunStatus.UNREACHABLE) for part in parts)
+    if not (request and has_failed and kind_of(draft.program).is_module and "files" in draft.program.given):
         return
-    request = draft.on_unsent.args[0]
+    if where.exit_code or options.budget or options.array or options.anonymous or options.buy or options.resume:
+        return
     if request.public or request.files or request.folders or request.data:
         return
     named = list_module_inputs(request.arguments)
@@ -254,7 +270,7 @@ def _run_again_with_named_files(draft: Draft, options: JobOptions) -> None:
 
 
 @contextlib.contextmanager
-def _reporting_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
+def reporting_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
     try:
         yield
     finally:
@@ -262,14 +278,15 @@ def _reporting_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
             render.note_field("paid", line)
 
 
-def _run_as_job(
+def run_as_job(
     draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: RunAllowance
 ) -> int:
+    """Submit the draft, deliver its result, and return the exit code. Raises RunAgain."""
     from quorate.client.drafting.unsent_files import RunAgain
 
     async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
         try:
-            if view.outcome == "output_limit" and where.on_unsent:
+            if view.outcome == "output_limit" and not key:
                 view = await _with_price(client, view)
                 await _move_to_native(client, draft, view, reruns)
             return await write_result(client, view, where, output, ran=True, live=log)
@@ -305,7 +322,8 @@ async def _move_to_native(client: Client, draft: Draft, view: JobView, reruns: R
 
     is_allowed = reruns.allows_run_after(view.paid_micro if view.settled else None)
     if is_allowed and (request := await find_native_request(client, draft, view)):
-        raise RunAgain(request, ROOM)
+        lack = "that run was missing space for its results in WebAssembly"
+        raise RunAgain(request, reason=f"{lack}, so its result does not count; it runs again natively")
 
 
 async def _with_price(client: Client, view: JobView) -> JobView:

@@ -13,7 +13,6 @@ import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from functools import partial
-from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 from quorate.cli.jobs import run_summary
@@ -22,7 +21,6 @@ from quorate.cli.jobs.result_output import (
     Destination,
     ended,
     ends_as_data,
-    files_of,
     saved_as_data,
     shown_model,
     stdout_of,
@@ -34,27 +32,25 @@ from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.local.local_run import RanHere, arun_here, move_to_native
+from quorate.client.drafting.unsent_files import RunAgain
+from quorate.client.local.local_run import RanHere, arun_here, can_move_to_native
 from quorate.client.local.machine_limits import with_machine_limits
-from quorate.client.local.places import HERE, Place, Watch
+from quorate.client.local.places import Place, Watch
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
-from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.results.result_files import SavedFile
 from quorate.errors import ContradictoryOptions, DiskFull, InvalidField, JobFailed, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.execute.kinds import is_revised, kind_of
 from quorate.model.contract_call import CALL_OUTCOME
 from quorate.model.offer import tiers_of
-from quorate.model.program import TIER_LIMITS
+from quorate.model.program import NATIVE, TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.node.config import home_folder, load_config
 from quorate.verify.methods import OWN
 
 _Done = TypeVar("_Done")
-Saver = Callable[[RunRecord], list[SavedFile]]
-place: Place = HERE
-"""The workers of the warm process, in a fork of it."""
 
 
 class LocalRun(NamedTuple):
@@ -111,16 +107,6 @@ def is_for_node(draft: Draft) -> bool:
         return False
 
 
-def run_shown(draft: Draft, passing: PassingOn, destination: Path | None, output: OutputOptions) -> RanHere:
-    """Announce the packages of the draft, run it, and pass its output on while it runs."""
-    announce(draft, output)
-    work = partial(arun_here, draft, None, place=place, destination=destination)
-    may_prepare_long = kind_of(draft.program).is_module or is_revised(draft.variants[0].program)
-    if may_prepare_long and not output.json:
-        work = partial(work, note=partial(render.note_field, "note"))
-    return follow_shown(work, passing, output)
-
-
 def announce(draft: Draft, output: OutputOptions) -> None:
     if not output.json:
         run_summary.announce_packages(draft)
@@ -152,34 +138,31 @@ def passing_on(draft: Draft, where: Destination) -> PassingOn:
 
 
 @foreground.interrupt_on_termination()
-def stand_in(draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> int:
-    """Run the program without a node, print and save its result, and return the exit code.
+def run_without_node(
+    draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn, place: Place
+) -> int:
+    """Run the program, print and save its result, and return the exit code. Raises RunAgain.
 
     `ready` is `draft` with its lane chosen. A script that reaches a limit of WebAssembly runs again natively, unless
     the user has chosen that limit or that runtime.
     """
-    run = _run_once(ready, where, output, live)
-    if (limit := _find_lane_limit(run)) and (native := move_to_native(draft)):
-        render.note_field("again", f"that run needed more {limit} than WebAssembly has; it runs again natively")
-        live.again()
-        run = _run_once(native, where, output, live)
-        if not live.fits(stdout_of(run.ran.elements)):
-            run.ran.close()
-            said = (
-                "the output printed so far came from the run in WebAssembly, and the native run printed something "
-                "different"
-            )
-            raise JobFailed(said, field="job", fix="run it again with --runtime native")
-    with contextlib.closing(run.ran):
-        where.require_complete(RunRecord(run.draft.origin, run.ran.elements), run.ran.elements)
-        return hand_out(run, where, output, live)
-
-
-def _run_once(ready: Draft, where: Destination, output: OutputOptions, live: PassingOn) -> LocalRun:
-    draft = with_machine_limits(ready, where.folder)
+    ready = with_machine_limits(ready, where.folder)
     began = time.monotonic()
-    ran = run_shown(draft, live, where.folder, output)
-    return LocalRun(draft, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
+    announce(ready, output)
+    work = partial(arun_here, ready, None, place=place, destination=where.folder)
+    if (kind_of(ready.program).is_module or is_revised(ready.variants[0].program)) and not output.json:
+        work = partial(work, note=partial(render.note_field, "note"))  # these may take long to prepare
+    with contextlib.closing(follow_shown(work, live, output)) as ran:
+        run = LocalRun(ready, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
+        if (limit := _find_lane_limit(run)) and draft.request and can_move_to_native(draft):
+            said = "the output printed so far came from the run in WebAssembly, and the native run's is different"
+            live.mismatch = JobFailed(said, field="job", fix="run it again with --runtime native")
+            reason = f"that run needed more {limit} than WebAssembly has; it runs again natively"
+            raise RunAgain(dataclasses.replace(draft.request, runtime=NATIVE), reason=reason)
+        if live.mismatch and not live.fits(stdout_of(ran.elements)):
+            raise live.mismatch
+        where.review(RunRecord(ready.origin, ran.elements), ran.elements)
+        return hand_out(run, where, output, live)
 
 
 def _find_lane_limit(run: LocalRun) -> str:
@@ -201,11 +184,9 @@ def _ends_with_memory_error(log: bytes) -> bool:
     return log.rstrip().rpartition(b"\n")[2].partition(b":")[0].endswith(b"MemoryError")
 
 
-def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord, save: Saver | None) -> list[SavedFile]:
+def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord) -> list[SavedFile]:
     try:
-        if save:
-            return save(record)
-        return save_files(files_of(parts), where.folder, record.right_to_replace, record.is_expected)
+        return where.save_files(record, parts)
     except DiskFull as fault:
         fault.fix = "free some disk space or pass --out a directory on another disk, and run it again"  # no job is kept
         raise
@@ -233,12 +214,10 @@ def hand_out(
     output: OutputOptions,
     live: PassingOn,
     make_bundle: Callable[[], dict[str, Any]] | None = None,
-    save: Saver | None = None,
 ) -> int:
     """Print and save the result of a run that lacked no file, and return the exit code of the command.
 
-    `make_bundle` is called if the run has succeeded, and returns further fields for --json. `save` replaces the usual
-    way of saving the files.
+    `make_bundle` is called if the run has succeeded, and returns further fields for --json.
     """
     draft, (parts, logs, fuel), elapsed_ms = run
     log = b"".join(logs)
@@ -253,7 +232,7 @@ def hand_out(
         )
         fix = "run it again, with --file or --dir for the files that the note above names"
         if error is None:
-            raise UnsentFiles(said, fix="run the same command again, which remembers them" if save else fix)
+            raise UnsentFiles(said, fix="run the same command again, which remembers them" if where.save else fix)
         render.note_field("note", said)  # the failure matters more, and a failed run remembers nothing
     facts: dict[str, Any] = {**record.as_data(), **(draft.origin.runtime_as_data() if draft.origin else {})}
     if draft.model is not None:
@@ -266,7 +245,7 @@ def hand_out(
     if make_bundle and not error and where.folder is not None and draft.local_files:
         # A result may replace a large input, and the bundle needs that as the run has read it.
         publish = _publish_early(publish)
-    saved = _save(parts, where, record, save) if where.saves_files else []
+    saved = _save(parts, where, record) if where.saves_files else []
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
     if output.json:

@@ -76,6 +76,8 @@ class PassingOn:
     """Prints the log of a local run while it runs and, if `with_output` is set, its standard output."""
 
     def __init__(self, *, with_output: bool) -> None:
+        self.mismatch: QuorateError | None = None
+        """The error for a repeated run whose output does not fit, if missing files are not the cause."""
         self._with_output = self._shows_output = with_output
         self._output = _Stream(render.write_output)
         self._log = _Stream(render.write_log)

@@ -231,7 +231,7 @@ class JobOptions(TableOptions):
     usually 1,000). You pay each chosen provider a thousandth of it per day."""
     away: Annotated[bool, Parameter(group=CHECKED)] = False
     """Run the job on other providers for pay, even if your own node could run it. With --each, this sends a script
-    to providers."""
+    to providers. Without PROGRAM, providers run the saved command and vote."""
     one_in: Annotated[int | None, Parameter(group=CHECKED)] = None
     """Repeat one job in N as a check: with --proof rerun on another provider (default: 10), with --proof spot on your
     side (default: 20)."""

@@ -16,6 +16,7 @@ from typing import NoReturn, TextIO
 from quorate.cli.main import interrupted, main
 from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, COMMAND_BYTES_MAX, DESCRIPTORS_MAX, HandedCommand
+from quorate.client.local.places import Place
 
 PATIENCE_S = 10.0
 
@@ -28,14 +29,13 @@ def attend(connection: socket.socket, server: socket.socket | None) -> NoReturn:
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         command, received = _receive(connection)
         own, lifeline, folder, *inherited = _moved_above(max(command.numbers), [connection.detach(), *received])
-        if server:
-            _use_workers_of(*_moved_above(max(command.numbers), [server.detach()]))
+        place = _place_with_workers(*_moved_above(max(command.numbers), [server.detach()])) if server else None
         connection = socket.socket(fileno=own)
         connection.setblocking(True)
         _die_with_front(lifeline)
         _take_place(command, folder, inherited)
         connection.send(BEGUN)
-        code = _run(command.arguments)
+        code = _run(command.arguments, place)
         _let_go(command.numbers)
         connection.send(b"%d" % code)
         connection.recv(1)  # while the front may send signals, no other process must get this id
@@ -64,11 +64,10 @@ def _moved_above(number: int, descriptors: list[int]) -> list[int]:
     return moved
 
 
-def _use_workers_of(server: int) -> None:
-    from quorate.cli.jobs import run_here
+def _place_with_workers(server: int) -> Place:
     from quorate.cli.warm.workers import run_kept
 
-    run_here.place = run_here.place._replace(workers=partial(run_kept, server))
+    return Place(workers=partial(run_kept, server))
 
 
 def _die_with_front(lifeline: int) -> None:
@@ -101,11 +100,11 @@ def _reopened(stream: TextIO) -> TextIO:
     return io.TextIOWrapper(buffer, stream.encoding, stream.errors, "\n", line_buffering=True)
 
 
-def _run(arguments: list[str]) -> int:
+def _run(arguments: list[str], place: Place | None) -> int:
     """The exit code that Python itself would make of the command's end."""
     try:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
-        return main(arguments)
+        return main(arguments, place)
     except KeyboardInterrupt:
         return interrupted(arguments)
     except SystemExit as end:

@@ -68,6 +68,7 @@ if TYPE_CHECKING:
     from quorate.client.drafting.bytecode import AppliedFunction, CallValues
     from quorate.client.drafting.contract_calls import Called
     from quorate.client.drafting.models import ModelStart
+    from quorate.scripts.request import RunRequest
 
 DATA_BYTES_PER_MS = 1_000
 """The transfer clock lets a member fetch data sets at 1 MB a second."""
@@ -282,12 +283,18 @@ class Builder:
         self._rest["data"] = uses_of(workspace.data)
         return self
 
-    def drafted(self, origin: Origin, on_unsent: OnUnsent | None, lanes: ScriptLanes | None = None) -> Builder:
+    def drafted(
+        self,
+        origin: Origin,
+        on_unsent: OnUnsent | None,
+        lanes: ScriptLanes | None = None,
+        request: RunRequest | None = None,
+    ) -> Builder:
         """Record where the job was drafted, how to handle missing files, and its execution modes. None of it is sent.
 
         For internal use.
         """
-        self._rest |= {"origin": origin, "on_unsent": on_unsent, "lanes": lanes}
+        self._rest |= {"origin": origin, "on_unsent": on_unsent, "lanes": lanes, "request": request}
         return self
 
     def local_files(self, files: tuple[LocalFile, ...]) -> Builder:

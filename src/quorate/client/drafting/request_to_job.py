@@ -138,7 +138,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out), seed_kind=seed_kind
         )
         is_call = any(step.kind == "function" for step in runnable.steps)
-        builder.drafted(origin, partial(send_unsent, request, workspace, script, is_function=is_call), lanes)
+        builder.drafted(origin, partial(send_unsent, request, workspace, script, is_function=is_call), lanes, request)
     if request.cores is not None:
         builder.resources(cpu_cores=request.cores)
     if request.public:

@@ -28,15 +28,11 @@ from quorate.scripts.steps.step_files import needs_of_found_scripts
 
 
 class RunAgain(Exception):
-    """`request` has the files or the modules that the last run lacked."""
+    """The last run does not count. `request` describes the next one, and `reason` tells the user why it is needed."""
 
-    def __init__(self, request: RunRequest, lacked: str = "files") -> None:
+    def __init__(self, request: RunRequest, lacked: str = "files", *, reason: str = "") -> None:
         self.request = request
-        self.lacked = lacked
-
-    def describe(self, how: str = "with them") -> str:
-        """Return the line that tells the user why the script runs again."""
-        return f"that run was missing {self.lacked}, so its result does not count; it runs again {how}"
+        self.reason = reason or f"that run was missing {lacked}, so its result does not count; it runs again with them"
 
 
 def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep], read_ns: int) -> Origin:
@@ -63,6 +59,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         script_folder=os.fsencode(beside) if is_apart else b"",
         module_folders=tuple(map(os.fsencode, above)),
         seed="" if request.seed is None else str(request.seed),
+        is_trial=request.is_trial,
         skips_missing=request.needed == "skip",
         sites=tuple(map(os.fsencode, _find_sites(request, steps[0]))) if steps else (),
         seen_modules=tuple(sorted(seen - set(request.modules))),

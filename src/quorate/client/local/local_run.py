@@ -102,15 +102,15 @@ def in_lane_here(draft: Draft) -> Draft:
     return run_blocking(_in_lane(draft)) if open_lanes(draft) else draft
 
 
-def move_to_native(draft: Draft) -> Draft | None:
-    """Return the draft of a script in the runtime native, or None if its options or this machine rule that out.
-    Its lane must still be open."""
+def can_move_to_native(draft: Draft) -> bool:
+    """Return whether the lane of a script is still open, and its options and this machine allow the runtime native."""
     if not (lanes := open_lanes(draft)) or lanes.native_loss or lanes.is_anonymous:
-        return None
+        return False
     try:
-        return in_lane_here(replace(draft, lanes=lanes._replace(forced_by="a limit of WebAssembly")))
+        in_lane_here(replace(draft, lanes=lanes._replace(forced_by="a limit of WebAssembly", note=lambda line: None)))
     except (UserError, WorldError):
-        return None
+        return False
+    return True
 
 
 async def _in_lane(draft: Draft) -> Draft:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from quorate.execute.engine import Execution, Glimpse, Task
-from quorate.execute.slurm.cluster import Cluster
+if TYPE_CHECKING:
+    from quorate.execute.engine import Execution, Glimpse, Task
+    from quorate.execute.slurm.cluster import Cluster
 
-Watch: TypeAlias = Callable[[Glimpse], Awaitable[None]]
+Watch: TypeAlias = Callable[["Glimpse"], Awaitable[None]]
 """Is told what a guest has written so far."""
 
 

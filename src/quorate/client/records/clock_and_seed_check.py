@@ -41,6 +41,8 @@ def list_notes(recorded: Recorded, origin: Origin | None, parts: Sequence[Elemen
     command, option = ("call", "seed=N") if in_python else ("command", "--seed N")
     option = "another seed" if origin and ARRAY_FILE in origin.sent else option
     repeated = f"the same {command} draws the same ones; {option} draws others"
+    if origin and origin.is_trial:
+        repeated += "; a bundle may draw others too, so try it with --save before the script"
     lines: list[str] = []
     if origin and origin.seed_kind == "fresh":
         pass  # its numbers differ in each run, as they do on the user's machine

@@ -1,0 +1,75 @@
+"""Turns a project run into one job for providers, and their result into that of the run.
+
+Nothing observes a provider's sandbox. So the job gets only the files that the user has agreed to send, every one of
+them counts as read, and no step is ever skipped because of it.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from quorate.client.draft import Draft
+from quorate.client.local.local_run import RanHere, build_task
+from quorate.client.results.array_elements import Element, packed, with_workspace
+from quorate.errors import JobFailed
+from quorate.execute.engine import Execution
+from quorate.execute.native.edition_starter import settings_of
+from quorate.execute.native.step_chain import JobTree, has_separate_steps, list_recorded, read_tree, with_tree
+from quorate.guest.starter import RECORD
+from quorate.model.run_settings import SEPARATE_STEPS_FILE
+from quorate.model.step_array import ARRAY_FILE
+from quorate.model.trap import RunStatus
+from quorate.model.workspace import RunFile
+from quorate.publishing.project_runs import ProjectRun, name_step
+from quorate.publishing.project_view import is_users_file, list_parents
+from quorate.publishing.step_results import StepInputs, StepRun
+
+
+def draft_job(run: ProjectRun) -> Draft:
+    """Return the job that gives the bytes of the run. If it lacks a file of the project, its record shows that."""
+    usual = run.usual
+    assert usual.origin is not None
+    tree = _choose_files(run)
+    settings = replace(settings_of(run.task.workspace), clock_ms=run.task.started_ms)
+    task = with_tree(run.task, tree, settings)
+    return dataclasses.replace(
+        usual,
+        input=with_workspace(packed(usual.private, [task.stdin]), task.workspace, task.args),
+        local_files=task.local_files,
+        origin=replace(usual.origin, sent=(*run.view.drafted, *tree.files, *tree.folders, *run.view.hidden)),
+    )
+
+
+def add_result(run: ProjectRun, result: Element) -> ProjectRun:
+    """Return the run with the providers' result, as if one step had read all files of the job."""
+    tree = _choose_files(run)
+    done = _describe_execution(result)
+    name = name_step(settings_of(run.task.workspace).steps[0])
+    inputs = frozenset(filter(is_users_file, tree.files))
+    step = StepRun(
+        name, run.task, tree, StepInputs(run.task, {}).describe_result(done), inputs, lambda file: Path(file.path)
+    )
+    return run._replace(steps=(step,), ran=RanHere((result,), (b"",), 0))
+
+
+def require_separate_steps(run: ProjectRun, result: Element) -> None:
+    """Raise JobFailed if this machine might have run the steps in one sandbox, which gives other results."""
+    if has_separate_steps(run.task) and list_recorded(_describe_execution(result), "shared"):
+        said = "the result does not count, because a step leaves links or files in /tmp, which later ones did not get"
+        raise JobFailed(said, field="away", fix="let the steps leave only plain files in the project, or omit --away")
+
+
+def _choose_files(run: ProjectRun) -> JobTree:
+    view = run.view
+    sent = {*view.drafted, SEPARATE_STEPS_FILE, ARRAY_FILE}
+    folders = {*read_tree(build_task(run.usual)).folders, *list_parents(view.hidden)}
+    return view.tree.without(view.tree.files.keys() - sent)._replace(folders=view.tree.folders & folders)
+
+
+def _describe_execution(result: Element) -> Execution:
+    """Only the names of the files matter, because the job's own result delivers them."""
+    files = (*(RunFile(path, b"") for path in result.files), RunFile(RECORD, result.record))
+    return Execution(status=RunStatus(result.status), exit_code=result.exit_code, files=files)

@@ -1,0 +1,184 @@
+"""Makes the recipe of a run: what runs, on which files, in which runtime, and with which seed and limits.
+
+Typed options win, then `quorate.toml`, then the defaults. The file governs only project runs.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from quorate.environments.version_options import VersionOptions, version_options
+from quorate.errors import BadText, InvalidField, UserError
+from quorate.files.file_formatting import some
+from quorate.files.project_files import SAVED_COMMAND_FILE
+from quorate.files.user_notes import ImportantNote
+from quorate.model.program import NATIVE
+from quorate.model.units import HOUR_MS, KIB, MIB
+from quorate.publishing.progress import Progress
+from quorate.publishing.saved_command import SavedCommand, mentions_private_files, read_command
+from quorate.scripts.named_limits import NamedLimits, require_amount, require_amounts, require_milliseconds
+from quorate.scripts.request import RunRequest
+from quorate.scripts.steps.unsupported_programs import variables_for
+
+DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(SavedCommand)}
+PROJECT_SEED = 0
+"""A seed that followed from the files would change the numbers with each edit."""
+HOURS_MIN = 0.001
+HOURS_MAX = 24
+OWN_HOURS_MAX = 24 * 365
+_DECISIONS = ("withhold", "private_outputs", "public_outputs")
+_OF_PROJECT = ("seed", "clock")
+_OF_SAVED_STEPS = ("arguments", "then", "input", "input_type", "output_type", "seeds", "each")
+_OF_DELIVERY = ("out", "exit_code", "disclose", *_DECISIONS)
+_RIVALS = {
+    "hours": ("run_seconds",),
+    "run_seconds": ("hours",),
+    "skip_missing": ("send_needed", "fetch", "fetch_private"),
+    "send_needed": ("skip_missing",),
+    "fetch": ("skip_missing",),
+    "fetch_private": ("skip_missing",),
+    "seeds": ("seed",),
+}
+"""For a typed option, the saved ones that it replaces, because they cannot be used together."""
+
+Purpose = Literal["job", "bundle", "project"]
+"""A `job` is neither saved nor published. A `bundle` holds all files that its run was given, as a request does."""
+
+
+def make_recipe(command: SavedCommand, purpose: Purpose, *, is_own: bool) -> RunRequest:
+    """Return the request for the command, with the defaults of its purpose. Raises a UserError.
+
+    Only a project has a default seed. Otherwise the seed follows from the files, and stays secret in a sealed job.
+    A run that `is_own` needs no provider, and may therefore take longer.
+    """
+    seed = command.seed
+    if seed is None and purpose == "project":
+        seed = PROJECT_SEED
+    needed: Literal["ask", "send", "skip"] = "ask"
+    if command.send_needed or command.skip_missing:
+        needed = "send" if command.send_needed else "skip"
+    return RunRequest(
+        program=command.program,
+        arguments=[_require_text("arguments", word) for word in command.arguments],
+        then=[_require_text("then", step) for step in command.then],
+        files=command.file,
+        folders=command.dir,
+        data=command.data,
+        environment=dict(map(_read_variable, command.env)) | variables_for(command.render_to, command.octave),
+        # Only the runtime native has a seed that an edit of the files leaves alone, which `rerun --from` needs.
+        runtime=command.runtime or ("" if purpose == "job" else NATIVE),
+        cores=None if command.cores is None else require_amount("cores", command.cores),
+        without=command.without,
+        limits=name_limits(command, is_own=is_own),
+        needed=needed,
+        fetch="anywhere" if command.fetch_private else "internet" if command.fetch else "",
+        seed=seed,
+        is_trial=is_own and purpose == "job",
+        versions=_choose_versions(command),
+    )
+
+
+def name_limits(command: SavedCommand, *, is_own: bool) -> NamedLimits:
+    """Return the limits that the command names. A run that `is_own` may take longer. Raises InvalidField."""
+    limits = require_amounts(
+        memory_bytes=("memory-mib", command.memory_mib, MIB),
+        fuel=("fuel", command.fuel, 1),
+        output_bytes=("output-kib", command.output_kib, KIB),
+    )
+    if command.run_seconds is not None:
+        limits["run_ms"] = require_milliseconds("run-seconds", command.run_seconds)
+    if command.hours is not None:
+        most = OWN_HOURS_MAX if is_own else HOURS_MAX
+        if not HOURS_MIN <= command.hours <= most:
+            said = f"a time limit of {command.hours:g} hours is out of range"
+            limit = f"{HOURS_MIN} to {most} hours"
+            raise InvalidField(said, field="hours", limit=limit, fix="pass a number of hours in this range")
+        limits["run_ms"] = round(command.hours * HOUR_MS)
+    return NamedLimits(**limits)
+
+
+def _choose_versions(command: SavedCommand) -> VersionOptions:
+    """Return the options that decide on the versions of Python and of the packages. Raises a UserError."""
+    if command.python_version and not re.fullmatch(r"\d\.\d\d?", command.python_version):
+        said = f"{command.python_version[:40]!r} is not a Python version of the form MAJOR.MINOR"
+        raise InvalidField(said, field="python-version", fix="pass a version such as --python-version 3.8")
+    source = None if command.packages_from is None else Path(command.packages_from)
+    given = version_options(command.as_of, command.nearest_versions, source, Path(command.program).parent)
+    return given._replace(python=command.python_version, packages=command.package)
+
+
+def choose_saved_command(words: Sequence[str]) -> SavedCommand:
+    """Return the saved command, or a new one for the program in `words` that keeps what belongs to the project."""
+    saved = read_command() or SavedCommand()
+    if words:
+        kept = {name: getattr(saved, name) for name in (*_OF_PROJECT, *_DECISIONS)}
+        return SavedCommand(program=words[0], arguments=tuple(words[1:]), **kept)
+    if not saved.program:
+        fix = "save your command with quorate run --save PROGRAM"
+        raise BadText("missing key `program`", field=SAVED_COMMAND_FILE, fix=fix)
+    return saved
+
+
+def choose_named_command(words: Sequence[str], typed: Mapping[str, Any], progress: Progress) -> SavedCommand:
+    """Return a command that is not to be saved, with what `quorate.toml` says about its results.
+
+    Any program gets the project's seed and clock. The saved program also gets its files, packages and limits.
+    """
+    try:
+        saved = read_command() or SavedCommand()
+    except UserError as fault:
+        if mentions_private_files():
+            raise
+        progress("warning", ImportantNote(f"the options of {SAVED_COMMAND_FILE} are not used: {fault.message}"))
+        saved = SavedCommand()
+    names = list(_OF_PROJECT)
+    if os.path.abspath(saved.program) == os.path.abspath(words[0]):
+        names = [name for name in DEFAULTS if name not in ("program", *_OF_SAVED_STEPS, *_OF_DELIVERY)]
+    kept = {name: getattr(saved, name) for name in names}
+    command = SavedCommand(program=words[0], arguments=tuple(words[1:]), **kept)
+    joined = add_typed_options(command, typed)
+    used = [name for name in names if name != "clock" and kept[name] and kept[name] == getattr(joined, name)]
+    if told := [name.replace("_", "-") for name in used if name not in typed]:
+        progress("options", f"{some(told)} from {SAVED_COMMAND_FILE}")
+    return command
+
+
+def add_typed_options(command: SavedCommand, typed: Mapping[str, Any]) -> SavedCommand:
+    """Return the command with the typed options. They replace its single values, and extend its lists."""
+    values = {rival: DEFAULTS[rival] for name in typed for rival in _RIVALS.get(name, ())}
+    for name, value in typed.items():
+        if name in ("arguments", "then"):
+            values[name] = (*getattr(command, name), *value)
+        elif name == "env":
+            values[name] = tuple({entry.partition("=")[0]: entry for entry in (*command.env, *value)}.values())
+        elif isinstance(value, tuple):
+            values[name] = tuple(dict.fromkeys((*getattr(command, name), *value)))
+        else:
+            values[name] = value
+    return replace(command, **values)
+
+
+def _read_variable(entry: str) -> tuple[str, str]:
+    name, equals, value = _require_text("env", entry).partition("=")
+    if not name:
+        raise InvalidField("the environment variable has no name", field="env", fix="pass --env NAME=value")
+    if not equals and name not in os.environ:
+        said = f"the environment variable {name[:40]} is not set in this shell"
+        raise InvalidField(said, field="env", fix="pass --env NAME=value")
+    return name, value if equals else _require_text("env", os.environ[name])
+
+
+def _require_text(option: str, word: str) -> str:
+    try:
+        word.encode()
+    except UnicodeEncodeError:
+        said = "the value contains bytes that are not valid UTF-8"
+        raise InvalidField(said, field=option, fix="send these bytes in a file") from None
+    return word
