@@ -158,7 +158,7 @@ def _run_on_network(run: RecipeRun, budget: int | None, output: OutputOptions) -
     from quorate.cli.jobs.job_draft import budget_of
     from quorate.cli.jobs.live_log import LiveLog
     from quorate.cli.jobs.progress import ending, follow, transient_display
-    from quorate.cli.jobs.run import submitted
+    from quorate.cli.jobs.submission import submitted
     from quorate.client.client import Client
     from quorate.publishing.writing import encode_receipt_file
 

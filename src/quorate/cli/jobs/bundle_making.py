@@ -146,7 +146,7 @@ def run_project(
 
 def _run_at_providers(project: Project, options: JobOptions, where: Destination, output: OutputOptions) -> int:
     """Have providers run the project's steps as one job and vote, and deliver its result like that of any job."""
-    from quorate.cli.jobs.run import reporting_cost, run_as_job
+    from quorate.cli.jobs.submission import reporting_cost, run_as_job
     from quorate.publishing import project_jobs
 
     refuse_withheld([os.curdir], "away")

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import os
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -14,26 +12,21 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli import products
-from quorate.cli.hooks import Work
-from quorate.cli.jobs.live_log import LiveLog
-from quorate.cli.jobs.progress import ProgressDisplay, ending, follow, transient_display
-from quorate.cli.jobs.quote import fitted_soon, print_quote_of, unused_channel
-from quorate.cli.jobs.result_output import Destination, destination, write_result
-from quorate.cli.jobs.run_summary import announce, holding_notes, print_held_notes
+from quorate.cli.jobs.quote import print_quote_of
+from quorate.cli.jobs.result_output import Destination, destination
+from quorate.cli.jobs.run_summary import holding_notes
+from quorate.cli.jobs.submission import reporting_cost, run_as_job, submitted, with_chosen_sender
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
 from quorate.cli.options.job_options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.options.usage_errors import WrongUsage
-from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
-from quorate.cli.terminal.transfer_display import TransferDisplay
-from quorate.client.formatting.run_endings import blame_hold
-from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.market.amount_formatting import in_credits
 from quorate.node.home import has_no_user, home_path
 
 if TYPE_CHECKING:
@@ -41,10 +34,7 @@ if TYPE_CHECKING:
     from quorate.client.draft import Draft
     from quorate.client.records.run_record_check import RunRecord
     from quorate.client.results.array_elements import Element
-    from quorate.model.views import JobView
 
-SETTLING_S = 2.0
-"""How long a result waits for its payment, so that the last line can name the price."""
 
 PROGRAM_HELP = (
     "What to run, then its arguments: a .py, .ipynb, .R, .Rmd, .jl, .sh, .wasm, .wat, .go, .rs or .onnx file; make; "
@@ -269,75 +259,6 @@ def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRe
         raise RunAgain(dataclasses.replace(request, files=named), f"{some(named)}, which its arguments name")
 
 
-@contextlib.contextmanager
-def reporting_cost(reruns: RunAllowance, *, is_free: bool) -> Iterator[None]:
-    try:
-        yield
-    finally:
-        if not is_free and (line := reruns.cost_line()):
-            render.note_field("paid", line)
-
-
-def run_as_job(
-    draft: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, reruns: RunAllowance
-) -> int:
-    """Submit the draft, deliver its result, and return the exit code. Raises RunAgain."""
-    from quorate.client.drafting.unsent_files import RunAgain
-
-    async def handed(client: Client, view: JobView, log: LiveLog | None = None) -> int:
-        try:
-            if view.outcome == "output_limit" and not key:
-                view = await _with_price(client, view)
-                await _move_to_native(client, draft, view, reruns)
-            return await write_result(client, view, where, output, ran=True, live=log)
-        except RunAgain:
-            view = await _with_price(client, view)
-            raise
-        finally:
-            reruns.paid_micro.append(view.paid_micro if view.settled else None)
-
-    async def work(client: Client) -> int:
-        job, sent = await submitted(client, draft, key, output)
-        if sent.buy and sent.buy.way == "stoppable":
-            from quorate.cli.jobs.preemptible import followed_legs
-
-            return await handed(client, await followed_legs(client, job, sent, key, output, finished))
-        shown = transient_display(sys.stderr)
-        log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() and not where.stdout else ("stderr",), shown.note)
-        view = await finished(client, job, output, shown, log)
-        try:
-            return await handed(client, view, log)
-        except errors.JobFailed as error:
-            if sent.hold == "shrunk" and view.outcome == "out_of_fuel":
-                blame_hold(error, "--budget")
-            raise
-
-    return _with_chosen_sender(work, draft, options, output, key)
-
-
-async def _move_to_native(client: Client, draft: Draft, view: JobView, reruns: RunAllowance) -> None:
-    """Raise RunAgain if the native runtime has room for the results, and the budget allows another run."""
-    from quorate.client.drafting.unsent_files import RunAgain
-    from quorate.client.native_reruns import find_native_request
-
-    is_allowed = reruns.allows_run_after(view.paid_micro if view.settled else None)
-    if is_allowed and (request := await find_native_request(client, draft, view)):
-        lack = "that run was missing space for its results in WebAssembly"
-        raise RunAgain(request, reason=f"{lack}, so its result does not count; it runs again natively")
-
-
-async def _with_price(client: Client, view: JobView) -> JobView:
-    with contextlib.suppress(errors.WorldError):
-        return view if view.settled else await client.wait_settled(view.job, PRICE_WAIT_S)
-    return view
-
-
-def _with_chosen_sender(work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None) -> int:
-    if senders := products.job_senders(options):
-        return senders[0].with_identity(work, draft, options, output, key)
-    return with_client(work)
-
-
 def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: OutputOptions) -> Draft:
     from quorate.cli.jobs.job_draft import draft_of, tier_asked
 
@@ -349,23 +270,6 @@ def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: Output
     if job := options.resume:
         return with_client(lambda client: client.resumed(draft, job))
     return draft
-
-
-async def finished(client: Client, job: str, output: OutputOptions, shown: ProgressDisplay, live: LiveLog) -> JobView:
-    """Wait until the job has a result, print the program's log, and return the job's view.
-
-    Only a terminal gets the log live; pipes and files get only the agreed log. If the job ends without a result, raise
-    its error.
-    """
-    view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
-    if view.has_result and not output.json and (log := live.rest("stderr", await client.logs(job))):
-        render.note(log.decode(errors="replace").removesuffix("\n"))
-    if view.has_result or (view.price_max_micro and not view.due_micro):  # what is due waits for a ledger window
-        with contextlib.suppress(errors.WorldError):
-            view = view if view.settled else await client.wait_settled(job, SETTLING_S)
-    if error := ending(view):
-        raise error
-    return view
 
 
 def submit(
@@ -399,48 +303,7 @@ def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOpti
         render.say(job)
         return 0
 
-    return _with_chosen_sender(work, draft, options, output, key)
-
-
-async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
-    """Fit the draft to the network, announce it and submit it. Return the job id and the fitted draft."""
-    from quorate.client.drafting.defaults import SMALL_QUORUM
-    from quorate.client.user_warnings import print_warning
-
-    if draft.buy and draft.buy.way == "reserved":
-        from quorate.cli.jobs.preemptible import on_reserved
-
-        draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
-    known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
-    if known:
-        draft = await client.lanes.chosen(draft, key)
-    else:
-        draft, quoted = fitted = await fitted_soon(client, draft)
-        if not output.json:
-            announce(draft, quoted)
-            if draft.hold == "shrunk":
-                free = f"only {in_credits((await client.account()).balance_micro)} are available"
-                render.note_field(
-                    "credits",
-                    f"{free}, so the job reserves less and may have less time to run; --budget sets the amount",
-                )
-            if why := await unused_channel(client, fitted):
-                render.note_field("channel", why)
-    print_held_notes()
-    foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was accepted")
-    replacements: list[str] = []
-    client.proposer.submitter.on_replacement = replacements.append
-    with TransferDisplay(json=output.json) as display:
-        client.report_uploads(display)
-        job = await client.submit(draft, key)
-    client.proposer.submitter.on_replacement = print_warning
-    for line in replacements:
-        draft = dataclasses.replace(draft, proof=SMALL_QUORUM)
-        render.note_field("again", line)
-    foreground.follow(job)
-    if known and not output.json:
-        render.note_field("again", f"this --key already belongs to job {render.short(job)}; no second job is started")
-    return job, draft
+    return with_chosen_sender(work, draft, options, output, key)
 
 
 def _taken(job: str, draft: Draft) -> dict[str, Any]:
@@ -482,6 +345,6 @@ def quote(
         return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
     share = per_mille(colluders)
     draft = _draft(options, words, "", output)
-    return _with_chosen_sender(
+    return with_chosen_sender(
         lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
     )
