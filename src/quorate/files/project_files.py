@@ -2,3 +2,5 @@
 
 SAVED_COMMAND_FILE = "quorate.toml"
 """Its command is what `run` runs without a program."""
+LOCK_FILE = "quorate.lock"
+"""It names the project's results and packages."""

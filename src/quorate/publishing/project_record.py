@@ -1,7 +1,8 @@
 """Keeps what earlier runs of the project in the current directory have found, in the user's cache.
 
 The record is not in the project, because a stranger's repository must not be able to claim that a step has run. It only
-saves work: a damaged or missing file counts as an empty one, and a failed write is no error.
+saves work: a damaged or missing file counts as an empty one, and a failed write is no error. What every copy of the
+project must know is also in `quorate.lock`, which `project_lock` reads into the record.
 """
 
 from __future__ import annotations
@@ -12,29 +13,39 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar, get_args
 
 import msgspec
+from msgspec.structs import replace
 
 from quorate.bundle.code_files import is_code
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import blob_digest, digest
+from quorate.errors import UserError
 from quorate.files.job_paths import name_of
 from quorate.files.private import FILE_MODE, make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
+from quorate.model.run_settings import StepKind
 from quorate.model.step_array import ELEMENTS_MAX
-from quorate.model.units import DIGEST_BYTES
+from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.publishing.progress import Progress
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
+
+if TYPE_CHECKING:
+    from quorate.publishing.saved_command import SavedCommand
 
 VERSIONS_MAX = 16
 """So many earlier contents of a result file are recognized, for example after a checkout of an older commit."""
 CHECKS_MAX = 4 * ELEMENTS_MAX
 STEPS_KEPT = 128 + ELEMENTS_MAX
+ARGUMENTS_BYTES = 4
+"""So much of the digest of a step's arguments is compared."""
+TEXT_BYTES_MAX = 64 * MIB
+STANDARD_INPUT = "-"
 _STATE = "state"
 _Stored = TypeVar("_Stored")
 
@@ -43,13 +54,16 @@ class OwnFile(msgspec.Struct):
     """A file in the project that a run has saved.
 
     `step` names the script that wrote it, and `arguments` is a digest of those that it had. `digests` has the SHA-256
-    of its contents, the newest last, and `stamp` the status of the file with that newest content.
+    of its contents, the newest last, and `stamp` the status of the file with that newest content. `output` is
+    the name that the step gave it. It `is_derived` if it is known to derive from withheld data.
     """
 
     step: str
     arguments: bytes
     digests: list[bytes]
     stamp: tuple[int, ...] = ()
+    output: str = ""
+    is_derived: bool = False
 
 
 class LastRun(msgspec.Struct):
@@ -93,6 +107,10 @@ class ProjectState(msgspec.Struct):
     checks: list[bytes] = []
     last_bundle: LastBundle | None = None
     last_run: LastRun | None = None
+    steps: list[str] = []
+    """The scripts that the saved command has or has had."""
+    sources: dict[str, list[str]] = {}
+    """The files from which the results of each step derive."""
 
 
 class ProjectRecord:
@@ -103,6 +121,11 @@ class ProjectRecord:
         self.folder = cache_folder() / "projects" / digest("project", project).hex()[:32]
         self.state = _read(self.folder / _STATE, ProjectState) or ProjectState(project, now_ms() // 1000 * 1000)
         self.saved_paths: set[str] = set()
+        """The paths in the job of the results that this command has saved."""
+        self.claimed: set[str] = set()
+        """The results of which the lock has a content that this record did not know."""
+        self.withheld: Collection[str] = ()
+        """What this command withholds. `quorate.toml` may not have it yet."""
 
     def save(self) -> None:
         del self.state.checks[:-CHECKS_MAX]
@@ -127,18 +150,22 @@ class ProjectRecord:
         self.state.files[name] = OwnFile(step, arguments, digests)
 
     def export_own_files(self) -> bytes:
-        """Return what runs have saved, for the record of a copy of the project on another machine."""
-        return msgspec.msgpack.encode((self.state.files, self.state.folders))
+        """Return what runs have saved, for a copy on another machine. The lock lacks the private results."""
+        return msgspec.msgpack.encode((self.state.files, self.state.folders, self.state.sources, self.state.steps))
 
     def import_own_files(self, exported: bytes) -> None:
         """Recognise the results that another machine has saved. Otherwise a step would take them for inputs."""
+        kind = tuple[dict[str, OwnFile], dict[str, str], dict[str, list[str]], list[str]]
         with contextlib.suppress(msgspec.MsgspecError):
-            files, folders = msgspec.msgpack.decode(exported, type=tuple[dict[str, OwnFile], dict[str, str]])
+            files, folders, sources, self.state.steps = msgspec.msgpack.decode(exported, type=kind)
             self.state.folders |= folders
+            self.state.sources |= sources
             for name, file in files.items():
-                known = self.state.files[name].digests if name in self.state.files else []
-                for sha256 in () if known == file.digests else file.digests:
-                    self.add_own_file(name, file.step, sha256, file.arguments)
+                known = self.state.files.get(name, file)
+                digests = [one for one in known.digests if one not in file.digests] + file.digests
+                stamp = known.stamp if known is not file and known.digests[-1:] == digests[-1:] else ()
+                if digests:
+                    self.state.files[name] = replace(file, digests=digests[-VERSIONS_MAX:], stamp=stamp)
             self.save()
 
     def stamp_own_file(self, name: str) -> None:
@@ -146,14 +173,57 @@ class ProjectRecord:
 
     def is_own_file(self, name: str) -> bool:
         """Return whether the file exists with a content that a run has written."""
+        return bool(self.recognize(name))
+
+    def recognize(self, name: str) -> bytes:
+        """Return the digest of the result that the file holds, or nothing if it holds none."""
         own = self.state.files.get(name)
         if own is None or not (stamp := _stamp(name)):
-            return False
+            return b""
         if stamp == own.stamp:
-            return True
+            return own.digests[-1]
         with contextlib.suppress(OSError), open(name, "rb") as file:
-            return hashlib.file_digest(file, "sha256").digest() in own.digests
-        return False
+            if (sha256 := hashlib.file_digest(file, "sha256").digest()) in own.digests:
+                own.digests.sort(key=sha256.__eq__)
+                own.stamp = stamp
+                return sha256
+            file.seek(0)
+            if stamp[0] <= TEXT_BYTES_MAX and b"\0" not in (text := file.read()):
+                # git may have converted the line ends. Such a file gets no stamp, which vouches for exact bytes.
+                plain = text.replace(b"\r\n", b"\n")
+                digests = (hashlib.sha256(one).digest() for one in (plain, plain.replace(b"\n", b"\r\n")))
+                return next((one for one in digests if one in own.digests), b"")
+        return b""
+
+    def list_old_results(self, scripts: Sequence[str], request: RunRequest) -> tuple[list[str], list[str]]:
+        """Return the files and the directories that a run of these scripts must not see.
+
+        They are the results of these scripts, of scripts that are gone, and of former steps of the saved command. Those
+        of any other command are inputs, and so are those of a former step in a directory that the user has passed.
+        """
+        state = self.state
+        steps = {*(file.step for file in state.files.values()), *state.folders.values()}
+        former = {*filter(is_gone, steps), *self._follow_saved_command(scripts, request)}
+        given = tuple(f"{os.path.relpath(placed(name)[1])}/" for name in request.folders)
+
+        def is_old(name: str, step: str) -> bool:
+            return step in scripts or (step in former and not f"{name}/".startswith(given))
+
+        files = [name for name, file in state.files.items() if is_old(name, file.step) and self.is_own_file(name)]
+        return files, [name for name, step in state.folders.items() if is_old(name, step)]
+
+    def _follow_saved_command(self, scripts: Sequence[str], request: RunRequest) -> list[str]:
+        """Return the present and former steps of the saved command, or none if the request is another command."""
+        saved = find_saved_command(request)
+        if saved is None:
+            return []
+        present = scripts[: 1 + len(saved.then)]
+        earlier = [step for step in self.state.steps if not is_gone(step)]
+        # A command that shares no step with the earlier one is another command, unless a script was renamed.
+        if earlier == self.state.steps and not set(earlier).intersection(present):
+            earlier = []
+        self.state.steps = sorted({*earlier, *present})
+        return self.state.steps
 
     def find_saved_file(self, sha256: bytes) -> Path | None:
         """Return a saved file that still has this content."""
@@ -198,8 +268,13 @@ class ProjectRecord:
 
 @contextlib.contextmanager
 def open_record(progress: Progress) -> Iterator[ProjectRecord]:
-    """Yield the record of the current directory. A second run in the same project waits until the block ends."""
+    """Yield the record of the current directory with what its lock says, and then update the lock.
+
+    A second run in the same project waits until the block ends. Raises a UserError if the lock is damaged.
+    """
     import fcntl  # not at the top: every job reads the record, also on a system that lacks the module
+
+    from quorate.publishing.project_lock import keep_lock
 
     folder = ProjectRecord().folder
     with contextlib.ExitStack() as stack:
@@ -216,7 +291,25 @@ def open_record(progress: Progress) -> Iterator[ProjectRecord]:
             _remove_old_steps(folder)
             if is_new:
                 _remove_orphans(folder.parent)
-        yield ProjectRecord()
+        record = ProjectRecord()
+        with keep_lock(record, progress):
+            yield record
+
+
+def find_saved_command(request: RunRequest) -> SavedCommand | None:
+    """Return the saved command if the request begins with its steps."""
+    from quorate.publishing.saved_command import read_command  # other jobs should not wait for this
+
+    with contextlib.suppress(UserError):  # a command that names its program does not need the file
+        saved = read_command()
+        if saved and saved.program and tuple(request.then[: len(saved.then)]) == saved.then:
+            return saved if os.path.abspath(saved.program) == os.path.abspath(request.program) else None
+    return None
+
+
+def is_gone(step: str) -> bool:
+    """Return whether a step's script was renamed or deleted. A step such as `make` has no script."""
+    return step not in get_args(StepKind) and not os.path.lexists(name_of(step))
 
 
 def read_clock_ms() -> int:

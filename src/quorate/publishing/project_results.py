@@ -1,28 +1,41 @@
-"""Saves the results of a project run, and remembers that they are no inputs."""
+"""Saves the results of a project run, remembers that they are no inputs, and says which old ones have mattered."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+import re
+import shlex
+from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import hash_content, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.crypto.digests import digest
+from quorate.errors import PolicyRefused
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import list_recorded
+from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
-from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_runs import ProjectRun
+from quorate.files.project_files import LOCK_FILE
+from quorate.files.user_notes import ImportantNote
+from quorate.model.step_array import ELEMENTS_FOLDER
+from quorate.publishing.progress import Progress
+from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, is_gone
 from quorate.publishing.project_view import list_parents
-from quorate.publishing.step_results import StepRun
+from quorate.publishing.step_results import StepRun, match_patterns
 from quorate.scripts.tracked_files import list_tracked
+
+if TYPE_CHECKING:
+    from quorate.publishing.project_runs import ProjectRun
+
+_NUMBER_OF_COPY = re.compile(r"\.\d+(?=(\.[^./]*)?$)")
 
 
 def save_results(record: ProjectRecord, run: ProjectRun, out: Path | None, checked: RunRecord) -> list[SavedFile]:
-    """Save the result files. They replace those that the same steps saved earlier, unless the user changed them."""
+    """Save the result files. They replace the old results that the steps did not see, unless the user changed them."""
     contents = list_contents(run.ran.elements[0].files)
     writers = {path: step.name for step in run.steps for path in step.outputs}
     read = {os.path.relpath(run.view.sources[path]) for path in run.inputs if path in run.view.sources}
@@ -37,18 +50,22 @@ def save_results(record: ProjectRecord, run: ProjectRun, out: Path | None, check
     def is_own(place: Path) -> bool:
         """A failed step must not replace its good results, nor a step the rows that other arguments appended."""
         name = os.path.relpath(place)
-        if not (job and job.path_of(name) in {*run.view.hidden, *record.saved_paths} and record.is_own_file(name)):
+        path = job.path_of(name) if job else ""
+        if not ((path in run.view.hidden or path in record.saved_paths) and record.is_own_file(name)):
             return False
         file = record.state.files[name]
-        return name not in failed and (name not in sought or file.arguments == commands.get(file.step))
+        has_same_arguments = file.arguments[:ARGUMENTS_BYTES] == commands.get(writers.get(path, file.step))
+        return name not in failed and (name not in sought or has_same_arguments)
 
     def remember(planned: Sequence[SavedFile]) -> None:
         """This comes first, so that no interruption leaves a result that passes for the user's own file."""
+        record.state.sources |= _list_sources(run)
         for file in planned:
             name = os.path.relpath(file.place)
             path = file.path if file.path in contents else paths[file.path]
             if file.how != "withheld" and name not in read:
                 record.add_own_file(name, writers[path], hash_content(contents[path]), commands[writers[path]])
+                record.state.files[name].output = name_of(path)
                 new = (folder for folder in list_parents([name]) if not os.path.lexists(folder))
                 record.state.folders |= dict.fromkeys(new, writers[path])
                 own.append(name)
@@ -68,6 +85,95 @@ def save_results(record: ProjectRecord, run: ProjectRun, out: Path | None, check
     return saved
 
 
+def review_old_results(record: ProjectRecord, run: ProjectRun, out: Path | None, progress: Progress) -> None:
+    """Tell the user which earlier results a run has read, missed or left behind.
+
+    Raises PolicyRefused if a step has looked for the result of a former step, because that may be meant as an input.
+    """
+    assert run.draft.origin is not None
+    files = record.state.files
+    paths = {name: run.draft.origin.job.path_of(name) for name in files}
+    hidden = {name for name, path in paths.items() if path in run.view.hidden and record.is_own_file(name)}
+    writers = _find_writers(run, out, hidden)
+    left = hidden - writers.keys()
+    wanted = _list_wanted(run, {name: paths[name] for name in hidden})
+    is_complete = run.ran.elements[0].ok
+    if is_complete:
+        _follow_renamed_scripts(record, {name: writers[name] for name in hidden - left}, progress)
+    scripts = {step.name for step in run.steps} | run.view.named
+    if names := sorted(name for name in wanted & left if files[name].step not in scripts):
+        said = f"a step looks for {some(names)}, from {printable(files[names[0]].step)}, which is no longer a step"
+        folder = os.path.commonpath(names) if names[1:] else ""
+        option = f"--dir {shlex.quote(folder)}" if folder else f"--file {shlex.quote(names[0])}"
+        fix = f"delete the old results, or make them inputs with {printable(option)}"
+        if is_complete:
+            raise PolicyRefused(said, fix=fix)
+        progress("note", ImportantNote(f"{said}; {fix}"))
+    if not is_complete:
+        return
+    if run.steps[0].folder:  # an array reports its own directory
+        left = {name for name in left if ELEMENTS_FOLDER not in Path(name).parts}
+    if left:
+        said = f"no step writes these old results any more, so the steps do not see them: {some(sorted(left))}"
+        progress("note", ImportantNote(f"{said}; delete them, or pass an input with --file"))
+    if names := sorted((wanted - left) & record.claimed):
+        progress("note", ImportantNote(f"the steps did not see {some(names)}, which {LOCK_FILE} lists as old results"))
+    if names := sorted(name for name, path in paths.items() if path in run.inputs and path not in run.view.named):
+        progress("note", ImportantNote(f"an earlier run has written {some(names)}, which the steps read as input"))
+
+
+def _find_writers(run: ProjectRun, out: Path | None, hidden: Collection[str]) -> dict[str, str]:
+    """Return the step that writes each result, by the names under which it may be saved."""
+    writers = {
+        os.path.relpath(Path(out or ".", name)): step.name
+        for step in run.steps
+        for path in step.outputs
+        for name in (name_of(path), re.sub(r"^\.(?=outside/)", "", path))
+    }
+    for name in hidden:
+        original = _NUMBER_OF_COPY.sub("", name, count=1)
+        if name not in writers and original in writers and original not in hidden and os.path.lexists(original):
+            writers[name] = writers[original]  # the user's file has the result's name
+    return writers
+
+
+def _list_wanted(run: ProjectRun, hidden: Mapping[str, str]) -> set[str]:
+    """Return the hidden results that a step has looked for or would have listed. `hidden` has their paths by name."""
+    patterns = {pattern for step in run.steps for pattern in (*step.result.listings, *step.result.sought)}
+    folders = (list_parents(hidden.values()) & run.view.hidden) - list_parents(run.ran.elements[0].files)
+    found = set(match_patterns(patterns, [*hidden.values(), *folders]))
+    return {name for name, path in hidden.items() if path in found or not found.isdisjoint(list_parents([path]))}
+
+
+def _follow_renamed_scripts(record: ProjectRecord, rewritten: Mapping[str, str], progress: Progress) -> None:
+    """Give all results of a script that is gone to the step that has written one of them again."""
+    state = record.state
+    successors = {state.files[name].step: step for name, step in sorted(rewritten.items())}
+    for old, new in successors.items():
+        if old == new or not is_gone(old):
+            continue
+        progress("note", printable(f"{old} is gone, so {new} takes over its results"))
+        state.folders |= {name: new for name, step in state.folders.items() if step == old}
+        for file in (file for file in state.files.values() if file.step == old):
+            file.step = new
+
+
+def _list_sources(run: ProjectRun) -> dict[str, list[str]]:
+    """Return the files that each step has read, tested for or listed, also through the results of earlier steps."""
+    sources: dict[str, set[str]] = {}
+    writers: dict[str, str] = {}
+    for step in run.steps:
+        result = step.result
+        seen = {*result.read, *result.tested, *result.list_matches(result.visible)}
+        names = sources.setdefault(step.name, set())
+        names.update(map(name_of, seen), [STANDARD_INPUT] if step.task.stdin else [])
+        names.update(os.fspath(run.view.sources[path]) for path in seen if path in run.view.sources)
+        for writer in {writers[path] for path in seen if path in writers}:
+            names |= sources[writer]
+        writers |= dict.fromkeys(step.outputs, step.name)
+    return {step: sorted(names) for step, names in sources.items()}
+
+
 def _digest_arguments(step: StepRun) -> bytes:
     arguments = [one.arguments for one in settings_of(step.task.workspace).steps]
-    return digest("step arguments", repr((step.task.args, arguments)).encode())
+    return digest("step arguments", repr((step.task.args, arguments)).encode())[:ARGUMENTS_BYTES]

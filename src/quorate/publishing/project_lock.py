@@ -1,0 +1,125 @@
+"""Exchanges what a project's record knows with its `quorate.lock`, and keeps what derives from withheld data out."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+from quorate.environments.projects.project import folders_above
+from quorate.errors import UserError
+from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
+from quorate.files.user_notes import ImportantNote
+from quorate.publishing.decisions import read_decisions
+from quorate.publishing.derived_outputs import is_among
+from quorate.publishing.lock_file import Entries, Result, read_lock, write_lock
+from quorate.publishing.progress import Progress
+from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, OwnFile, ProjectRecord
+from quorate.publishing.saved_command import SavedCommand, read_command
+
+
+@contextlib.contextmanager
+def keep_lock(record: ProjectRecord, progress: Progress) -> Iterator[None]:
+    """Add the lock's entries to the record, and update the lock when the block ends. Raises a UserError."""
+    listed = _read_into(record)
+    try:
+        yield
+    finally:
+        if os.path.lexists(SAVED_COMMAND_FILE) or os.path.lexists(LOCK_FILE):
+            try:
+                write_lock(_list_entries(record, listed))
+            except (OSError, UserError) as fault:
+                reason = fault.message if isinstance(fault, UserError) else fault.strerror
+                said = f"{LOCK_FILE} was not updated ({reason}), so other copies of the project do not know this run"
+                progress("warning", ImportantNote(said))
+            record.save()
+
+
+def _read_into(record: ProjectRecord) -> Entries:
+    """Add the results of the lock to the record, and return the lock's entries."""
+    state = record.state
+    listed = Entries()
+    top = _find_top()
+    for line in read_lock():
+        listed.steps += line.steps
+        listed.folder |= line.folder
+        listed.packages |= line.packages
+        for name, result in line.result.items():
+            if not _is_in_project(name, top):
+                continue
+            listed.result[name] = result
+            file = state.files.setdefault(name, OwnFile(result.step, b"", []))
+            file.step = result.step
+            file.arguments = bytes.fromhex(result.arguments)
+            if (sha256 := bytes.fromhex(result.sha256)) not in file.digests:
+                file.digests.insert(0, sha256)
+                record.claimed.add(name)
+    state.steps = listed.steps or state.steps
+    state.folders |= {name: step for name, step in listed.folder.items() if _holds_result(name, listed)}
+    return listed
+
+
+def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
+    """Return the entries for the results that are here, and the `listed` ones that only other copies may have."""
+    state = record.state
+    entries = Entries(steps=state.steps, packages=listed.packages)
+    top = _find_top()
+    private = _find_private(record, listed)
+    for name, file in state.files.items():
+        if file.stamp and not os.path.lexists(name):  # it was here, so the user has deleted it
+            file.stamp = ()
+        elif name in private or not _is_in_project(name, top):
+            continue
+        elif sha256 := record.recognize(name):
+            entries.result[name] = Result(file.step, sha256.hex(), file.arguments[:ARGUMENTS_BYTES].hex())
+        elif name in listed.result:
+            entries.result[name] = listed.result[name]
+    entries.folder = {name: step for name, step in state.folders.items() if _holds_result(name, entries)}
+    return entries
+
+
+def _find_private(record: ProjectRecord, listed: Entries) -> set[str]:
+    """Return the results that are withheld, or that derive from withheld files and are not disclosed."""
+    state = record.state
+    decisions = read_decisions()
+    tops = {Path(os.path.realpath(os.path.expanduser(name))) for name in (*decisions.withheld, *record.withheld)}
+    if not (tops or decisions.private_outputs):
+        return set()
+
+    @cache
+    def is_withheld(name: str) -> bool:
+        place = Path(os.path.realpath(name))
+        is_named = is_among(name, decisions.private_outputs)
+        return is_named or name == STANDARD_INPUT or not tops.isdisjoint((place, *place.parents))
+
+    # A record of release 0.5.0 does not say what a step has seen.
+    unknown = {name for name, file in state.files.items() if file.step not in state.sources} - listed.result.keys()
+    steps = {step for step, names in state.sources.items() if any(map(is_withheld, names))}
+    while True:
+        derived = {name for name, file in state.files.items() if file.is_derived or file.step in steps} | unknown
+        further = {step for step, names in state.sources.items() if not derived.isdisjoint(names)} - steps
+        if not further:
+            break
+        steps |= further
+    for name in derived - unknown:  # the mark must outlast an edit after which the step reads other files
+        state.files[name].is_derived = True
+    outputs = {name: file.output or name for name, file in state.files.items()}
+    disclosed = {*decisions.public_outputs, *map(os.path.normpath, (read_command() or SavedCommand()).disclose)}
+    private = {name for name in derived if not is_among(outputs[name], disclosed)}
+    return private.union(name for name, output in outputs.items() if is_withheld(name) or is_withheld(output))
+
+
+def _find_top() -> Path:
+    *_, top = folders_above(Path.cwd())
+    return top if os.path.lexists(top / ".git") else Path.cwd()
+
+
+def _is_in_project(name: str, top: Path) -> bool:
+    is_plain = name == os.path.relpath(name) and name not in (LOCK_FILE, SAVED_COMMAND_FILE)
+    return is_plain and (not name.startswith("../") or Path(os.path.abspath(name)).is_relative_to(top))
+
+
+def _holds_result(folder: str, entries: Entries) -> bool:
+    return any(name.startswith(f"{folder}/") for name in entries.result)
