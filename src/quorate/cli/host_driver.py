@@ -29,6 +29,7 @@ from quorate.client.local.places import Place
 from quorate.errors import DiskFull, QuorateError
 from quorate.execute.slurm import commands
 from quorate.execute.slurm.cluster import Cluster
+from quorate.files.project_files import LOCK_FILE
 
 BEAT_S = 1
 _Options = TypeVar("_Options")
@@ -55,6 +56,7 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
         return run_project(order.words, options, wanted, output, clock_ms=order.clock_ms, place=place)
     finally:
         (tree / messages.OWN_FILES).write_bytes(ProjectRecord().export_own_files())
+        Path(LOCK_FILE).unlink(missing_ok=True)  # the user's machine updates its own, and decides what is private
         agent.HostedRun(tree.parent.name).record_results(wanted.saved)
 
 

@@ -145,6 +145,7 @@ class ProjectBundleMaker(BundleMaker):
     def make(self, request: RunRequest, choices: ProjectChoices, out: Path | None) -> MadeBundle:
         """Run the request without showing its output, publish it, and save its results in `out` if that is given."""
         with open_project(request, self.extend(choices), LocalRunner(self._progress, out)) as project:
+            project.record.withheld = self._withheld
             first = project.run()
             if error := error_of(first.draft, first.ran.elements, first.ran.logs[0], out):
                 raise error

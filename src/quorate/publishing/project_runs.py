@@ -63,6 +63,7 @@ from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.project_record import ProjectRecord, open_record
+from quorate.publishing.project_results import review_old_results
 from quorate.publishing.project_view import ProjectView, is_users_file, show_project
 from quorate.publishing.recipe_runs import require_bundle_terms
 from quorate.publishing.step_results import StepInputs, StepResult, StepRun
@@ -194,6 +195,7 @@ class Project:
                 self.runner.announce_repeat("the later steps run without what was missing")
                 continue
             self._explain_failure(run)
+            review_old_results(self.record, run, self.runner.out, self.runner.progress)
             self._check_array(run)
             if run.ran.elements[0].ok:
                 sources = (run.view.sources[path] for path in run.inputs if path in run.view.sources)

@@ -11,7 +11,7 @@ import contextlib
 import os
 import re
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
@@ -21,6 +21,7 @@ from quorate.environments.projects.own_package import find_own_package
 from quorate.environments.projects.project import folders_above
 from quorate.execute.native.step_chain import JobTree
 from quorate.files.job_paths import OUTSIDE, name_of
+from quorate.files.project_files import LOCK_FILE
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.guest.starter.tool_state import BUILD_PRODUCT
 from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
@@ -74,7 +75,7 @@ def show_project(
     drafted: JobTree,
     origin: Origin,
     request: RunRequest,
-    scripts: Collection[str],
+    scripts: Sequence[str],
     record: ProjectRecord,
     excluded: Collection[Path],
 ) -> ProjectView:
@@ -86,14 +87,14 @@ def show_project(
     named = frozenset({placed(name)[0] for name in (*request.files, *request.folders)} | {*scripts})
     named |= {script + LAUNCHER_SUFFIX for script in scripts}
     state = record.state
-    own = (name for name, file in state.files.items() if file.step in scripts and record.is_own_file(name))
+    own, own_folders = record.list_old_results(scripts, request)
     hidden = {*map(job.path_of, own)} - named
     given = {os.path.normpath(placed(name)[1]) for name in (*request.files, *request.folders)}
     caches: Iterable[Path] = (
         Path(name) for name in _list_caches(drafted) if not any(f"{one}/".startswith(f"{name}/") for one in given)
     )
     caches = chain(caches, () if any(".git" in Path(one).parts for one in given) else _list_history())
-    excluded = (*excluded, *filter(os.path.exists, caches))
+    excluded = (*excluded, Path(LOCK_FILE), *filter(os.path.exists, caches))
     if (package := find_own_package(Path.cwd())) and package.is_compiled:  # the job compiles for itself
         built = (path for path in package.walk() if re.search(BUILD_PRODUCT, str(path)))
         excluded = (*excluded, *(path for path in built if job.path_of(os.path.relpath(path)) not in named))
@@ -123,7 +124,7 @@ def show_project(
     hidden |= _simplify_profile(files)
     folders |= list_parents(hidden.intersection(map(job.path_of, state.files)))  # steps write there
     parents = list_parents(files)
-    hidden |= {job.path_of(name) for name, step in state.folders.items() if step in scripts} - parents
+    hidden |= {*map(job.path_of, own_folders)} - parents
     # A file that the user has passed under another name may have the name of a folder of the project.
     taken = {path for path in files if path in parents and path not in drafted.files}
     taken |= {path for path in (*files, *folders) if not drafted.files.keys().isdisjoint(list_parents([path]))}

@@ -112,6 +112,7 @@ def run_project(
         choices = maker.extend(choices)
     began = time.monotonic()
     with holding_notes(), open_project(request_of(options, words), choices, runner) as project:
+        project.record.withheld = result_options.withhold
         first = project.run()
         runs = [first]
         saves: list[RunRecord] = []
