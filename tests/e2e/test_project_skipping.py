@@ -126,7 +126,7 @@ def test_a_damaged_record_costs_only_a_run(author, tmp_path):
         path.write_bytes(path.read_bytes()[:40])
     again = author.run()
     assert (list_skipped(again), again.out) == ([], first.out)
-    assert sorted(os.listdir()) == sorted([*STEPS, "nests", "quorate.toml", "scaled.txt", "total.txt"])
+    assert sorted(os.listdir()) == sorted([*STEPS, "nests", "quorate.lock", "quorate.toml", "scaled.txt", "total.txt"])
 
 
 def test_a_result_that_the_user_has_edited_is_never_replaced(author):

@@ -54,16 +54,16 @@ def test_a_run_does_not_see_its_own_results_unless_they_were_edited_or_named(rec
         save_result(record, name, "fit.py")
     save_result(record, "foreign.txt", "clean.py")
     record.state.folders["plots"] = "fit.py"
-    write({"edited.txt": "RESULT!"})
+    write({"edited.txt": "RESULT!", "clean.py": ""})
     view = show(record, named=["named.txt"])
-    assert (set(view.tree.files), view.tree.folders) == ({"fit.py", "edited.txt", "named.txt", "foreign.txt"}, set())
-    assert view.hidden == {"own.txt", "plots", "plots/a.txt"}
+    assert (set(view.tree.files), view.tree.folders) == ({"fit.py", "edited.txt", "named.txt", "foreign.txt", "clean.py"}, set())
+    assert view.hidden == {"own.txt", "plots", "plots/a.txt", "quorate.lock"}
 
 
 def test_an_earlier_version_of_a_result_is_hidden_too(record):
     save_result(record, "own.txt", "fit.py")
     record.add_own_file("own.txt", "fit.py", hashlib.sha256(b"newer").digest())
-    assert show(record).hidden == {"own.txt"}
+    assert show(record).hidden == {"own.txt", "quorate.lock"}
 
 
 def test_of_a_crowded_directory_a_run_sees_what_it_has_read_before(record, monkeypatch):
