@@ -7,6 +7,7 @@ them counts as read, and no step is ever skipped because of it.
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Sequence
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -17,12 +18,21 @@ from quorate.client.results.array_elements import Element, packed, with_workspac
 from quorate.errors import JobFailed
 from quorate.execute.engine import Execution
 from quorate.execute.native.edition_starter import settings_of
-from quorate.execute.native.step_chain import JobTree, has_separate_steps, list_recorded, read_tree, with_tree
+from quorate.execute.native.step_chain import (
+    JobTree,
+    StepChain,
+    has_separate_steps,
+    list_recorded,
+    read_tree,
+    with_tree,
+)
+from quorate.files.job_paths import name_of
 from quorate.guest.starter import RECORD
 from quorate.model.run_settings import SEPARATE_STEPS_FILE
 from quorate.model.step_array import ARRAY_FILE
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import RunFile
+from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.project_runs import ProjectRun, name_step
 from quorate.publishing.project_view import is_users_file, list_parents
 from quorate.publishing.step_results import StepInputs, StepRun
@@ -43,23 +53,29 @@ def draft_job(run: ProjectRun) -> Draft:
     )
 
 
-def add_result(run: ProjectRun, result: Element) -> ProjectRun:
-    """Return the run with the providers' result, as if one step had read all files of the job."""
-    tree = _choose_files(run)
-    done = _describe_execution(result)
-    name = name_step(settings_of(run.task.workspace).steps[0])
-    inputs = frozenset(filter(is_users_file, tree.files))
-    step = StepRun(
-        name, run.task, tree, StepInputs(run.task, {}).describe_result(done), inputs, lambda file: Path(file.path)
-    )
-    return run._replace(steps=(step,), ran=RanHere((result,), (b"",), 0))
+def add_result(run: ProjectRun, result: Element, record: ProjectRecord) -> ProjectRun:
+    """Return the run with the providers' result. Raises JobFailed if this machine might have got another one.
 
-
-def require_separate_steps(run: ProjectRun, result: Element) -> None:
-    """Raise JobFailed if this machine might have run the steps in one sandbox, which gives other results."""
-    if has_separate_steps(run.task) and list_recorded(_describe_execution(result), "shared"):
+    The result does not say which step has written a file. That is the step of an earlier run, or else the first one.
+    """
+    if has_separate_steps(run.task) and list_recorded(_describe_execution(result, ()), "shared"):
         said = "the result does not count, because a step leaves links or files in /tmp, which later ones did not get"
         raise JobFailed(said, field="away", fix="let the steps leave only plain files in the project, or omit --away")
+    tree = _choose_files(run)
+    inputs = frozenset(filter(is_users_file, tree.files))
+    settings = settings_of(run.task.workspace)
+    groups = StepChain(run.task).groups if result.ok else [settings.steps]
+    named = {name_step(group[0]): group for group in groups}
+    first = next(iter(named))
+    known = {name: file.step for name, file in record.state.files.items() if file.step in named}
+    steps = []
+    for name, group in named.items():
+        task = replace(run.task, args=run.task.args if name == first else ())
+        task = with_tree(task, tree, replace(settings, steps=group))
+        written = [path for path in result.files if known.get(name_of(path), first) == name]
+        ended = StepInputs(task, {}).describe_result(_describe_execution(result, written))
+        steps.append(StepRun(name, task, tree, ended, inputs, lambda file: Path(file.path)))
+    return run._replace(steps=tuple(steps), ran=RanHere((result,), (b"",), 0))
 
 
 def _choose_files(run: ProjectRun) -> JobTree:
@@ -69,7 +85,7 @@ def _choose_files(run: ProjectRun) -> JobTree:
     return view.tree.without(view.tree.files.keys() - sent)._replace(folders=view.tree.folders & folders)
 
 
-def _describe_execution(result: Element) -> Execution:
+def _describe_execution(result: Element, paths: Sequence[str]) -> Execution:
     """Only the names of the files matter, because the job's own result delivers them."""
-    files = (*(RunFile(path, b"") for path in result.files), RunFile(RECORD, result.record))
+    files = (*(RunFile(path, b"") for path in paths), RunFile(RECORD, result.record))
     return Execution(status=RunStatus(result.status), exit_code=result.exit_code, files=files)

@@ -38,7 +38,7 @@ from quorate.publishing import making
 from quorate.publishing.decisions import Consent, Decisions, read_decisions
 from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
-from quorate.publishing.project_results import save_results
+from quorate.publishing.project_results import review_old_results, save_results
 from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.request import RunRequest
@@ -158,11 +158,13 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
         refuse_withheld([run.view.sources[path] for path in run.view.drafted & run.view.sources.keys()], "away")
 
         def review(record: RunRecord, parts: Sequence[Element]) -> None:
+            nonlocal run
             record.require_complete(draft.on_unsent)
-            project_jobs.require_separate_steps(run, parts[0])
+            run = project_jobs.add_result(run, parts[0], project.record)
+            review_old_results(project.record, run, where.folder, project.runner.progress)
 
         def save(record: RunRecord, parts: Sequence[Element]) -> list[SavedFile]:
-            return save_results(project.record, project_jobs.add_result(run, parts[0]), where.folder, record)
+            return save_results(project.record, run, where.folder, record)
 
         return run_as_job(draft, options, where._replace(review=review, save=save), "", output, allowance)
 
