@@ -255,7 +255,7 @@ def test_a_pipe_of_that_name_is_not_opened(quorate) -> None:
 def test_a_file_from_windows_is_read(quorate, runs, encoding) -> None:
     FILE.write_bytes('program = "a.py"\r\nhours = 2\r\n'.encode(encoding))
     assert quorate("run").code == 0
-    assert (runs[0].options.hours, runs[0].options.seed, runs[0].clock_ms) == (2, 0, None)
+    assert (runs[0].options.hours, runs[0].options.seed, runs[0].clock_ms) == (2, None, None)
 
 
 @pytest.mark.parametrize(

@@ -117,7 +117,7 @@ def test_a_run_that_a_limit_has_stopped_is_not_a_different_result(ends):
 )
 def test_a_difference_that_the_machine_may_have_caused_is_not_signed(ends, monkeypatch, sandbox, doubt, added):
     monkeypatch.setenv(VARIABLE, sandbox)
-    monkeypatch.setattr(rerunning, "measure_instructions", lambda: asyncio.sleep(0))
+    monkeypatch.setattr(rerunning, "measure_instructions", lambda place: asyncio.sleep(0))
     monkeypatch.setattr(rerunning, "describe_doubt", lambda *_: doubt)
     ends.append(OTHER)
     result = rerun(sign=True, allow=("weak-sandbox",))
