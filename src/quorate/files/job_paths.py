@@ -15,6 +15,7 @@ from quorate.model.workspace import PATH_BYTES_MAX, RESERVED_NAMES
 
 OUTSIDE = ".outside/"
 NAMELESS_HOME = "/_home"
+_OUTSIDE_PATH = re.compile(rf"(?s){re.escape(OUTSIDE)}(\d\d?)(?:/(.*))?")
 
 
 class JobFolders(NamedTuple):
@@ -26,7 +27,9 @@ class JobFolders(NamedTuple):
     def path_of(self, name: str) -> str:
         """The path under which the file travels that the script calls `name`. Empty for the working folder."""
         name = self.home + name[1:] if name.partition("/")[0] == "~" else name
-        steps = posixpath.relpath(posixpath.join(self.folder, name), self.folder).split("/")
+        whole = posixpath.normpath(posixpath.join(self.folder, name))
+        inner = whole.removeprefix(f"{self.folder}/")  # for thousands of files, `relpath` is slow
+        steps = (posixpath.relpath(whole, self.folder) if inner == whole else inner).split("/")
         levels = steps.count("..")
         if levels or steps[0] in RESERVED_NAMES:
             return "/".join([f"{OUTSIDE}{levels}", *steps[levels:]])
@@ -51,5 +54,5 @@ def _is_free(folder: str) -> bool:
 
 def name_of(path: str) -> str:
     """What the file that travels under `path` is called from the working folder."""
-    found = re.fullmatch(rf"(?s){re.escape(OUTSIDE)}(\d\d?)(?:/(.*))?", path)
+    found = _OUTSIDE_PATH.fullmatch(path)
     return posixpath.normpath("../" * int(found[1]) + (found[2] or "")) if found else path

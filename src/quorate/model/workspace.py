@@ -54,14 +54,15 @@ def files_bytes(files: Sequence[RunFile]) -> int:
 def path_fault(path: str) -> str:
     """Why `path` cannot name a file in the working folder. Empty if it can."""
     try:
-        names = path.encode().split(b"/")
+        encoded = path.encode()
     except UnicodeEncodeError:
         return "is not UTF-8"
+    names = encoded.split(b"/")
     if path.startswith("/"):
         return "is absolute"
-    if "\0" in path or any(name in (b"", b".", b"..") for name in names):
+    if "\0" in path or b"" in names or b"." in names or b".." in names:
         return "has an empty name, `.`, `..` or a NUL byte"
-    if len(path.encode()) > PATH_BYTES_MAX or max(map(len, names)) > NAME_BYTES_MAX:
+    if len(encoded) > NAME_BYTES_MAX and (len(encoded) > PATH_BYTES_MAX or max(map(len, names)) > NAME_BYTES_MAX):
         return f"is longer than {PATH_BYTES_MAX} bytes, or has a name longer than {NAME_BYTES_MAX}"
     if len(names) > PATH_DEPTH_MAX:
         return f"lies more than {PATH_DEPTH_MAX} folders deep"

@@ -11,6 +11,7 @@ import os
 import posixpath
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -18,7 +19,7 @@ from quorate.errors import TooLarge, UnsentFiles
 from quorate.files.file_formatting import file_size, plural, some
 from quorate.model.workspace import FILES_MAX
 from quorate.scripts.excluded_files import is_secret
-from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, named_as
+from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, is_below, named_as
 from quorate.scripts.tracked_files import find_tracked
 
 if TYPE_CHECKING:
@@ -44,6 +45,8 @@ class Need(NamedTuple):
     """Options with the same effect that are easier to type."""
     is_outside: bool = False
     """Whether a file lies outside the project. `with_needs` sets it."""
+    is_guarded: bool = False
+    """Whether a file lies outside the working folder, and is hidden or looks secret. `with_needs` sets it too."""
 
 
 def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, is_guess: bool = False) -> RunRequest:
@@ -58,9 +61,9 @@ def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, 
     _require_room(script_name, needs)
     needs = _mark_outside(needs, stays_here=not request.readers)
     is_allowed = request.needed == "send" or not request.readers
-    doubtful = [need for need in needs if not is_allowed or _doubt(need) or (request.public and _warning(need))]
-    if request.is_observed:  # consent comes before publishing, but a stranger's script must not read the user's keys
-        doubtful = [need for need in doubtful if _is_guarded(need)]
+    # In a project, consent comes before publishing, but a stranger's script must not read the user's keys.
+    doubtful = [need for need in needs if need.is_guarded or not request.is_observed]
+    doubtful = [need for need in doubtful if not is_allowed or _doubt(need) or (request.public and _warning(need))]
     if doubtful and request.ask is None:
         raise _unsent(request, script_name, needs, doubtful)
     if doubtful and request.ask is not None:
@@ -77,14 +80,20 @@ def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, 
 
 
 def _mark_outside(needs: Sequence[Need], *, stays_here: bool) -> list[Need]:
-    here = Path(os.path.realpath("."))
-    places = {file.source: Path(os.path.realpath(file.source)) for need in needs for file in need.files}
-    outside = {place for place in places.values() if here == here.parent or not place.is_relative_to(here)}
-    tracked = find_tracked(outside) if stays_here else set()
+    here = os.getcwd()
+    resolve_folder = cache(os.path.realpath)
+
+    def resolve(source: Path) -> str:
+        folder, name = os.path.split(source)
+        return os.path.realpath(source) if os.path.islink(source) else os.path.join(resolve_folder(folder), name)
+
+    places = ([resolve(file.source) for file in need.files] for need in needs)
+    outside = [{Path(place) for place in own if not is_below(place, here)} for own in places]
+    tracked = find_tracked(set().union(*outside)) if stays_here else set()
     marked = []
-    for need in needs:
-        own = outside.intersection(places[file.source] for file in need.files)
-        marked.append(need._replace(is_outside=bool(own) and (not own <= tracked or _is_guarded(need))))
+    for need, own in zip(needs, outside, strict=True):
+        is_guarded = here != "/" and any(map(_is_guarded, own))
+        marked.append(need._replace(is_outside=is_guarded or not own <= tracked, is_guarded=is_guarded))
     return marked
 
 
@@ -96,12 +105,10 @@ def _doubt(need: Need) -> str:
     return "keys or credentials" if is_kept else "named only by the providers" if need.is_hearsay else ""
 
 
-def _is_guarded(need: Need) -> bool:
-    """Return whether the need has a file outside the working folder that is hidden or looks secret."""
-    here = Path(os.path.realpath("."))
-    places = (Path(os.path.realpath(file.source)) for file in need.files)
-    outside = (Path(os.path.relpath(place, here)) for place in places if not place.is_relative_to(here))
-    return any(is_secret(one, Path()) or any(name[0] == "." and name != ".." for name in one.parts) for one in outside)
+def _is_guarded(place: Path) -> bool:
+    """Return whether a file outside the working folder is hidden or looks secret."""
+    path = Path(os.path.relpath(place))
+    return is_secret(path, Path()) or any(name[0] == "." and name != ".." for name in path.parts)
 
 
 def _files_of(needs: Iterable[Need]) -> list[FoundFile]:

@@ -86,10 +86,16 @@ def placed(named: Named) -> tuple[str, Path]:
     if "=" in text and not os.path.lexists(text):
         name, _, source = text.partition("=")
         return name, Path(expanded(source))
-    whole = Path(os.path.abspath(text))
-    here = Path.cwd()
-    below = whole.is_relative_to(here) and here != here.parent
-    return "/".join(whole.relative_to(here).parts) if below else whole.name, Path(text)
+    whole = os.path.abspath(text)
+    here = os.getcwd()
+    if is_below(whole, here):
+        return whole[len(here) + 1 :], Path(text)
+    return os.path.basename(whole), Path(text)
+
+
+def is_below(path: str, folder: str) -> bool:
+    """Return whether a normalized absolute path is the folder or lies in it. The root counts as no folder."""
+    return folder != "/" and f"{path}/".startswith(f"{folder}/")
 
 
 def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[FoundFile]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Literal
 
 from quorate.environments.version_options import VersionOptions
@@ -82,6 +83,8 @@ class RunRequest:
     """The client's addition to the default seed. `with_hidden_seed` chooses it."""
     local_files: Sequence[LocalFile] = field(default=(), repr=False)
     """The files that stay out of the input. `builder_of` finds them, for the lanes of a script."""
+    sources: Mapping[str, Path] = field(default_factory=dict, repr=False)
+    """The places of all that `files` and `folders` name, by their paths in the job. `builder_of` finds them too."""
     then: Sequence[str] = ()
     """The steps that run after `program` in the same job. Each is a program with its arguments, as in a shell."""
     versions: VersionOptions = field(default_factory=VersionOptions)

@@ -81,13 +81,15 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
     import signal
 
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
+    results: list[T] = []  # Python 3.11 would format the task's own result, with the contents of all its files
 
-    async def interruptible() -> T:
+    async def interruptible() -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
-        return await work()
+        results.append(await work())
 
     try:
-        return asyncio.run(interruptible())
+        asyncio.run(interruptible())
+        return results[0]
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 

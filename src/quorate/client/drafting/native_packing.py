@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
 from typing import cast, get_args
 
@@ -28,7 +28,6 @@ from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import Millis
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
-from quorate.scripts.job_files import listed
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_launcher
 from quorate.scripts.languages.notebook_cells import read_code
 from quorate.scripts.languages.python.entry_points import script_of
@@ -71,6 +70,7 @@ class NativeJob:
         self._request = request
         self._steps = steps
         self._files = {file.path: file.content for file in files}
+        self._code = {path: content for path, content in self._files.items() if _is_source(path)}
         self._modules = modules
 
     def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
@@ -209,27 +209,23 @@ class NativeJob:
     def _find_folders(self, paths: Sequence[str]) -> dict[str, Path]:
         """Return the folder on this machine of each of these files of the job."""
         sources = {step.path: step.source for step in self._steps}
-        found = {path: sources.get(path) or self._local_files.get(path) for path in paths}
+        found = {path: sources.get(path) or self._request.sources.get(path) for path in paths}
         return {path: source.resolve().parent for path, source in found.items() if source}
-
-    @cached_property
-    def _local_files(self) -> dict[str, Path]:
-        return {file.path: file.source for file in listed(self._request.files, self._request.folders)}
 
     def _read_helpers(self, sources: dict[str, bytes]) -> Iterator[ReadScript]:
         """Add the source files of the job that a step may start to `sources`, and yield those in Python. A folder may
         hold many scripts, so only those count that a step names, or that one of those names."""
         if self._request.is_uploaded or self._steps[0].kind == "function":
             return
-        others = {path: None for path in self._files if path not in sources and _is_source(path)}
+        others = {path: None for path in self._code if path not in sources}
         text = "\n".join([*map(text_of, sources.values()), *self._request.arguments])
         while mentioned := [path for path in others if is_mentioned(path, text)]:
             for path in mentioned:
                 del others[path]
                 sources[path] = self._files[path]
-                if path.lower().endswith(PYTHON_SUFFIXES) and path in self._local_files:
+                if path.lower().endswith(PYTHON_SUFFIXES) and path in self._request.sources:
                     with suppress(UserError):  # the run reports a script that cannot be read, if it starts it
-                        yield self._read_helper(path, self._local_files[path])
+                        yield self._read_helper(path, self._request.sources[path])
             text = "\n".join(text_of(sources[path]) for path in mentioned)
 
     def _read_helper(self, path: str, source: Path) -> ReadScript:
@@ -243,7 +239,7 @@ class NativeJob:
         parts = surroundings.parts
         steps = tuple(map(_step_value, self._steps))
         zone_name, zone = parts.get("native_zone", ("", b""))
-        sources = {**self._files, **{file.path: file.content for file in packages}}
+        sources = self._code | {file.path: file.content for file in packages if _is_source(file.path)}
         if self._steps[0].kind == "function":  # a function keeps the settings that name its unfinished maps
             file_times = [*parts.get("file_times", {}).items(), *surroundings.large_file_times]
             observers = tuple(name for name in get_args(Observer) if name in parts)
@@ -260,7 +256,7 @@ class NativeJob:
             root_names=tuple(parts.get("root_names", ())),
             import_folders=tuple(dict.fromkeys(folder for step in self._steps for folder in _later_folders(step))),
             preloaded_modules=tuple(name for step in self._steps if step.start for name in step.start.needs),
-            patterns=tuple(file_patterns(content for path, content in sources.items() if _is_source(path))),
+            patterns=tuple(file_patterns(sources.values())),
             zone_name=zone_name,
             zone=zone,
             file_times=tuple(FileTime(*pair) for pair in file_times),

@@ -47,7 +47,7 @@ from quorate.model.large_files import LocalFile
 from quorate.model.run_settings import STEPS_MAX
 from quorate.model.workspace import RunFile, Workspace, path_fault
 from quorate.scripts.excluded_files import Sieve
-from quorate.scripts.job_files import Named, gathered, listed, placed, read_files
+from quorate.scripts.job_files import FoundFile, Named, gathered, listed, placed, read_files
 from quorate.scripts.languages.octave.language import OCTAVE_VARIABLE
 from quorate.scripts.languages.python.entry_points import is_python, script_of, start_of
 from quorate.scripts.languages.python.script import Script, packed_for, read_script
@@ -124,8 +124,10 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         request, sieve, writes = settle_files(request, runnable.steps, own, data.paths)
     else:
         refuse_script_options(request.needed, request.seed)
-    files, data = _read_given_files(request, runnable, data, sieve)
-    request = replace(request, local_files=data.local_files)
+    named = () if runnable.steps else _arguments_in_folders(request)
+    found = listed([*request.files, *named], request.folders, sieve)
+    files, data = _read_given_files(request, runnable, data, found)
+    request = replace(request, local_files=data.local_files, sources={file.path: file.source for file in found})
     builder, (workspace, job, lanes, seed_kind) = runnable.builder, _workspace(request, runnable, files, data, sieve)
     if not sees_project:
         _note_unsent(request, workspace)
@@ -236,11 +238,9 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
 
 
 def _read_given_files(
-    request: RunRequest, runnable: Runnable, data: GivenData, sieve: Sieve
+    request: RunRequest, runnable: Runnable, data: GivenData, found: Sequence[FoundFile]
 ) -> tuple[tuple[RunFile, ...], GivenData]:
     """Return the user's files that the input holds, and `data` with the large files of a script."""
-    named = () if runnable.steps else _arguments_in_folders(request)
-    found = listed([*request.files, *named], request.folders, sieve)
     if runnable.steps and not request.is_uploaded:  # the files of a form are removed before the job is submitted
         found, large = split_large(request, found, runnable.files)
         require_native(request, large, has_lanes=runnable.has_lanes)

@@ -46,9 +46,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
     elsewhere += [file.path for file in request.local_files if not os.path.lexists(name_of(file.path))]
     beside = Path(request.program).resolve().parent
     is_apart = not beside.is_relative_to(Path.cwd()) and b"__file__" in own_code(script, own)
-    asking = [
-        file.path for file in own if file.path in elsewhere and "/" not in file.path and b"__file__" in file.content
-    ]
+    asking = {file.path for file in own if "/" not in file.path and b"__file__" in file.content}.intersection(elsewhere)
     above = [folder for folder in Path.cwd().parents if any(os.path.isfile(folder / name) for name in asking)]
     return Origin(
         folder=b"" if request.is_uploaded else os.getcwdb(),

@@ -304,15 +304,16 @@ class RunRecord:
         return patterns
 
     def _found_here(self, origin: Origin, patterns: list[tuple[str, str]]) -> Iterator[Unsent]:
-        has = {*self._sent, *(str(above) for path in self._sent for above in Path(path).parents)}
+        folders = set(map(os.path.dirname, self._sent))
+        has = {*self._sent, *folders, *(str(above) for path in folders for above in Path(path).parents)}
         searches = ((*root, kind) for recorded, kind in patterns for root in _roots(origin, self._folder, recorded))
         for root, in_job, pattern, kind in searches:
             is_hidden_too = kind not in ("globbed", "files")
             for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=is_hidden_too):
                 path = origin.job.path_of(os.path.join(in_job, inner))
-                source = os.path.normpath(os.path.join(root, inner))
-                is_missed = bool(name_of(path).strip("./")) and path not in has and not _is_cached_code(inner)
+                is_missed = path not in has and bool(name_of(path).strip("./")) and not _is_cached_code(inner)
                 if is_missed and self._is_needed(kind, Path(root), os.path.normpath(inner)):
+                    source = os.path.normpath(os.path.join(root, inner))
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:

@@ -7,7 +7,7 @@ sources and the bytecode of the modules. `starter_image.py` makes and keeps it.
 from __future__ import annotations
 
 from collections.abc import Collection
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 import msgspec
@@ -84,6 +84,12 @@ def settings_of(workspace: Workspace) -> RunSettings:
             field="workspace",
             fix=f"send them as {SETTINGS_FILE}",
         )
+    return _decode_settings(content)
+
+
+@lru_cache(maxsize=2)
+def _decode_settings(content: bytes) -> RunSettings:
+    """Decode the settings, which have an entry for each file. The preparation of one step asks for them many times."""
     return decode(content, RunSettings)
 
 

@@ -9,6 +9,7 @@ import glob
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
@@ -108,7 +109,7 @@ def find_named_files(candidates: Iterable[tuple[str, Use]], bases: list[Path]) -
     for name, use in names:
         for base in (*bases, *folders) if use != "write" else ():
             path = Path(os.path.normpath(base / name))
-            if os.path.isfile(path) and _is_ordinary(path):
+            if _keep_ordinary([path]):
                 found.stated.append(path)
             elif use == "list" and base in bases and os.path.isdir(path):
                 found.matched.extend(find_matches(path, "*"))
@@ -133,18 +134,23 @@ def _folders(bases: list[Path], names: list[str]) -> list[Path]:
     return list(found)
 
 
-def find_matches(folder: Path, pattern: str) -> Iterator[Path]:
+def find_matches(folder: Path, pattern: str) -> list[Path]:
     names = islice(glob.iglob(glob.escape(pattern).replace("[*]", "*"), root_dir=folder), FILES_MAX + 1)
-    paths = (Path(os.path.normpath(folder / name)) for name in sorted(names))
-    return (path for path in paths if os.path.isfile(path) and _is_ordinary(path))
+    return _keep_ordinary(Path(os.path.normpath(os.path.join(folder, name))) for name in sorted(names))
 
 
-def _is_ordinary(file: Path) -> bool:
-    """Return whether the file is neither a key nor in the folder of a tool, such as `.git`.
+def _keep_ordinary(paths: Iterable[Path]) -> list[Path]:
+    """Return the files that are neither keys nor in the folder of a tool, such as `.git`.
 
     A word in a text does not show that a file is read. So those files are sent only if the user names them, or if a run
     has looked for them.
     """
     sieve = Sieve()
-    is_in_plain_folder = all(sieve.passes(folder, Path(), is_folder=True) for folder in file.parents[:-1])
-    return is_in_plain_folder and sieve.passes(file, Path(), is_folder=False)
+    here = Path()
+
+    @cache
+    def is_plain(folder: str) -> bool:
+        return all(sieve.passes(one, here, is_folder=True) for one in (Path(folder), *Path(folder).parents)[:-1])
+
+    files = (path for path in paths if os.path.isfile(path) and is_plain(os.path.dirname(path)))
+    return [file for file in files if sieve.passes(file, here, is_folder=False)]

@@ -16,7 +16,6 @@ from quorate.errors import BadScript, InvalidField
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
 from quorate.model.workspace import PACKAGES, RunFile
-from quorate.scripts.job_files import listed
 from quorate.scripts.request import RunRequest
 from quorate.scripts.settings.time_zone import LOCAL_FILE, utc_zone, zone_of
 from quorate.scripts.working_folder import root_names
@@ -131,7 +130,7 @@ def world_parts(
 
 
 def _list_links(request: RunRequest) -> list[str]:
-    return [file.path for file in listed(request.files, request.folders) if os.path.islink(file.source)]
+    return [path for path, source in request.sources.items() if os.path.islink(source)]
 
 
 def with_seed_part(parts: Mapping[str, object], seed: int) -> dict[str, object]:
@@ -224,15 +223,17 @@ def read_file_times(request: RunRequest, contents: Mapping[str, bytes]) -> dict[
 
 def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
     """Yield the path and the modification time in nanoseconds of the user's files, and of the folders they lie in."""
-    sources = {file.path: file.source for file in listed(request.files, request.folders)}
+    sources = dict(request.sources)
     beside = Path(request.program).parent
     for path in contents.keys() - sources.keys():  # the script, and what it imports or needs
         for source in () if path.startswith(PACKAGES) else (beside / path, Path(path)):
             if source.is_file() and source.stat().st_size == len(contents[path]):
                 sources[path] = source
     folders: dict[str, Path] = {}
-    for path, source in sorted(sources.items()):
-        folders.update(zip(map(str, Path(path).parents[:-1]), source.absolute().parents, strict=False))
+    # Of the files that share a folder both here and in the job, the last one speaks for all.
+    last = {(os.path.dirname(path), os.path.dirname(sources[path])): path for path in sorted(sources)}
+    for path in sorted(last.values()):
+        folders.update(zip(map(str, Path(path).parents[:-1]), sources[path].absolute().parents, strict=False))
     for path, source in (sources | folders).items():
         if path in contents or path in folders:
             yield path, max(0, os.stat(source).st_mtime_ns)

@@ -55,10 +55,12 @@ class JobStep(NamedTuple):
 def kind_of_file(path: Path, *, is_named: bool = False) -> str | None:
     """Return the kind of a script that is not written in Python. `is_named` says that the user has made it a step."""
     types = [one for one in COMMAND_TYPES.values() if is_named or not one.must_be_named]
+    name = path.name
+    suffix = path.suffix.lower()
     for one in types:
-        if path.name in one.file_names or path.suffix.lower() in map(str.lower, one.suffixes):
+        if name in one.file_names or suffix in map(str.lower, one.suffixes):
             return one.kind
-    if path.suffix or not _is_readable(path):
+    if suffix or not _is_readable(path):
         return None
     with path.open("rb") as file:
         start = as_utf8(file.read(256))

@@ -23,7 +23,7 @@ from quorate.guest.values import unpack
 from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.file_consent import OPTIONS_MAX, Need, common_name, too_many
-from quorate.scripts.job_files import FoundFile, Named, listed, named_as, placed
+from quorate.scripts.job_files import FoundFile, listed, named_as, placed
 from quorate.scripts.languages.python.abstract_interpreter import Scene, file_uses
 from quorate.scripts.languages.python.abstract_values import ITEMS_MAX
 from quorate.scripts.languages.python.file_calls import ANY, SCRIPT_FOLDER, UNKNOWN, PathUse
@@ -174,8 +174,12 @@ class ScriptNeeds:
 
         They may have been named under another path, or only by their folder.
         """
+        if not (files and self._named):
+            return files
         rest = []
-        given = {os.path.abspath(file.source) for file in self._given} if files else set()
+        added = []
+        spare = set()
+        given = {os.path.abspath(file.source) for file in self._given}
         for file in files:
             whole = Path(os.path.abspath(file.source))
             top = next((str(each) for each in (whole, *whole.parents) if str(each) in self._named), "")
@@ -184,14 +188,18 @@ class ScriptNeeds:
             if str(whole) not in given and not is_left_out:
                 rest.append(file)
                 continue
-            kept = [named for named in self.request.files if top != str(whole) or not self._is_spare(named, top)]
-            self.request = replace(self.request, files=[*kept, f"{file.path}={whole}"])
+            if top == str(whole) and self._is_spare(top):
+                spare.add(self._named[top])
+            added.append(f"{file.path}={whole}")
             self._has.add(file.path)
+        kept = [named for named in self.request.files if named not in spare]
+        self.request = replace(self.request, files=[*kept, *added])
         return rest
 
-    def _is_spare(self, named: Named, source: str) -> bool:
-        """Return whether this option has put an outside file under its last name, which the script does not use."""
-        if named != self._named[source] or not os.path.lexists(named) or Path(source).is_relative_to(Path.cwd()):
+    def _is_spare(self, source: str) -> bool:
+        """Return whether the user's option has put this outside file under a name that the script does not use."""
+        named = self._named[source]
+        if not os.path.lexists(named) or Path(source).is_relative_to(Path.cwd()):
             return False
         return not any(place.path == placed(named)[0] or place.is_vague for _, place in self._uses)
 
