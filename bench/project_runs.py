@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import msgspec
-from _measure import BUILD, QUORATE, Figure, alternating, report, run, sized, workplace
+from _measure import BUILD, QUORATE, Figure, alternating, machine_cpu_s, report, run, sized, workplace
 from native import PACKAGES, SCRIPTS
 from uv import find_uv_bin
 
@@ -22,6 +22,7 @@ from quorate.model.trap import RunStatus
 from quorate.scripts.request import RunRequest
 
 RECORDING_GOAL, PUBLISHING_GOAL, UNCHANGED_GOAL, LARGE_PROJECT_GOAL = 1.03, 1.2, 0.5, 1.5
+MANY_INPUTS_GOAL = 2
 SNAKEMAKE = "snakemake==9.13.4"
 STEP = """import hashlib
 value = open({source!r}, "rb").read()
@@ -29,6 +30,13 @@ for _ in range({rounds}):
     value = hashlib.sha256(value).digest()
 open({target!r}, "w").write(value.hex())
 """
+GATHER = """import csv, glob
+with open("all.txt", "w") as gathered:
+    for name in sorted(glob.glob("data/*.csv")):
+        with open(name) as table:
+            gathered.writelines(row["value"] + "\\n" for row in csv.DictReader(table))
+"""
+TOTAL = 'print(sum(map(int, open("all.txt"))))\n'
 RULE = 'rule r{number}:\n    input: {script!r}, {source!r}\n    output: {target!r}\n    shell: "{python} {script}"\n'
 
 
@@ -112,6 +120,26 @@ def unchanged_figure() -> Figure:
     )
 
 
+def many_inputs_figure() -> Figure:
+    """Compare the CPU time of the whole machine, because a warm process does the command's work."""
+    Path("data").mkdir()
+    for number in range(sized(3000, 3)):
+        Path("data", f"{number}.csv").write_text(f"sample,value\n{number},{number % 7}\n")
+    Path("gather.py").write_text(GATHER)
+    Path("total.py").write_text(TOTAL)
+    run(QUORATE, "run", "--save", "gather.py", "--then", "total.py")
+
+    def run_plainly() -> None:
+        run(sys.executable, "gather.py")
+        run(sys.executable, "total.py")
+
+    sides = (partial(machine_cpu_s, work) for work in (partial(run, QUORATE, "run"), run_plainly))
+    ours, theirs = alternating(sized(7), *sides)
+    return Figure(
+        "CPU of `run` with 3,000 unchanged inputs", "s", ours, "the plain scripts", theirs, at_most=MANY_INPUTS_GOAL
+    )
+
+
 def large_project_figure(top: Path) -> Figure:
     def timed(folder: Path) -> float:
         os.chdir(folder)
@@ -140,6 +168,8 @@ def main() -> None:
         if sized(1, 0):
             enter(top / "unchanged")
             figures.append(unchanged_figure())
+        enter(top / "inputs")
+        figures.append(many_inputs_figure())
         figures.append(large_project_figure(top))
     report("Medians of 2 to 7 runs. Each published step computes for about 2 s.", figures)
 
