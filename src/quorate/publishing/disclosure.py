@@ -17,6 +17,7 @@ from quorate.bundle.startup_code import list_announcements
 from quorate.errors import PolicyRefused
 from quorate.files.file_formatting import printable, some
 from quorate.scripts.excluded_files import describe_secret, has_secret_name, is_of_history, is_secret
+from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
 from quorate.scripts.tracked_files import GIT_S, find_tracked, git_variables
 
 STDOUT = "stdout"
@@ -73,8 +74,8 @@ def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: 
     reasons |= {file: "it lies outside the project" for file, place in outside.items() if place not in tracked}
     ignored = find_ignored({one for both in inside.values() for one in both if one.is_relative_to(project)}, project)
     reasons |= {file: ignored[place] for file, places in inside.items() for place in places if place in ignored}
-    # R reads its profile unasked, and users keep tokens there under names that no search knows.
-    profiles = {file: both[1] for file, both in inside.items() if both[0].name == ".Rprofile" and _has_own_code(file)}
+    # An interpreter reads its profile unasked, and users keep tokens there under names that no search knows.
+    profiles = {file: both[1] for file, both in inside.items() if _is_own_profile(both[0].name, file.head)}
     tracked = find_tracked(profiles.values())
     reasons = {file: _UNTRACKED_PROFILE for file, place in profiles.items() if place not in tracked} | reasons
     if not reasons:
@@ -103,8 +104,8 @@ def require_numba_consent(files: Sequence[PublicFile], disclosed: Sequence[str])
         raise PolicyRefused(said, field="bundle", fix=f"to keep private, add {private}; to publish, add {public}")
 
 
-def _has_own_code(profile: PublicFile) -> bool:
-    return bool(profile.head and list_announcements({".Rprofile": profile.head}))
+def _is_own_profile(name: str, head: bytes) -> bool:
+    return name in LANGUAGE_OF_PROFILE and bool(head and list_announcements({name: head}))
 
 
 def _list_places(path: Path) -> tuple[Path, Path]:

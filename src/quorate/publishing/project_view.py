@@ -32,6 +32,7 @@ from quorate.publishing.project_record import ProjectRecord
 from quorate.scripts.excluded_files import NEVER_MISSED, has_secret_name, is_of_history, is_of_tool
 from quorate.scripts.job_files import listed, placed
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
+from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE, LANGUAGES
 from quorate.scripts.request import RunRequest
 from quorate.scripts.tracked_files import list_tracked
 
@@ -43,12 +44,6 @@ INLINE_ROOM_BYTES = INLINE_TOTAL_BYTES_MAX - 4 * MIB
 """A job's input also has its settings and the names of its files."""
 _SHOWN_FIGURE = re.compile(r"figure-\d+\.\w+")
 """The starter gives these names to the figures that a script shows, and passes over those that are taken."""
-
-_RENDERED = (".docx", ".epub", ".html", ".odt", ".pdf", ".pptx")
-_RENV_PROFILE = b'source("renv/activate.R")'
-_PACKRAT_PROFILE = b'source("packrat/init.R")'
-_COMMENT_LINE = re.compile(rb"(?m)^[ \t]*#[^\r\n]*")
-_MAKES_TARGETS = re.compile(rb"(?m)^[^#\n]*\btar_make\w*\(")
 
 
 class ProjectView(NamedTuple):
@@ -121,7 +116,7 @@ def show_project(
     for path in scripts:
         if path.lower().endswith(".ipynb") and isinstance(content := files.get(path), bytes):
             files[path] = strip_outputs(content)
-    hidden |= _simplify_profile(files)
+    hidden |= _simplify_profiles(files)
     folders |= list_parents(hidden.intersection(map(job.path_of, state.files)))  # steps write there
     parents = list_parents(files)
     hidden |= {*map(job.path_of, own_folders)} - parents
@@ -137,25 +132,22 @@ def list_parents(paths: Collection[str]) -> set[str]:
     return {path[: slash.start()] for path in paths for slash in re.finditer("/", path)} - {OUTSIDE[:-1]}
 
 
-def _list_caches(drafted: JobTree) -> Iterator[str]:
-    """Yield the folders in which targets, knitr and Quarto would keep what is merely up to date."""
-    if any(_MAKES_TARGETS.search(one) for one in drafted.files.values() if isinstance(one, bytes)):
-        yield "_targets"
-    for stem, suffix in (os.path.splitext(name_of(path)) for path in drafted.files):
-        if suffix.lower() in (".qmd", ".rmd"):
-            yield from (f"{stem}_cache", f"{stem}_files/libs", "_freeze")
+def _list_caches(drafted: JobTree) -> list[str]:
+    """Return the folders in which the tools of a language would keep what is merely up to date."""
+    files = {name_of(path): content for path, content in drafted.files.items() if isinstance(content, bytes)}
+    return [name for language in LANGUAGES for name in language.list_caches(files)]
 
 
-def _simplify_profile(files: dict[str, bytes | LocalFile]) -> set[str]:
-    """Simplify an .Rprofile that only starts a package manager, and return its path if it is removed."""
-    profile = files.get(".Rprofile")
-    code = _COMMENT_LINE.sub(b"", profile).strip() if isinstance(profile, bytes) else None
-    if code == _RENV_PROFILE:
-        files[".Rprofile"] = _RENV_PROFILE + b"\n"  # readers know this profile by its digest, and are warned of others
-    elif code in (b"", _PACKRAT_PROFILE):
-        del files[".Rprofile"]
-        return {".Rprofile"}
-    return set()
+def _simplify_profiles(files: dict[str, bytes | LocalFile]) -> set[str]:
+    """Simplify the files that an interpreter runs unasked, and return the paths of those that are removed."""
+    removed = set()
+    for path, language in LANGUAGE_OF_PROFILE.items():
+        if isinstance(content := files.get(path), bytes):
+            files[path] = language.simplify_profile(content)
+            if not files[path]:
+                del files[path]
+                removed.add(path)
+    return removed
 
 
 def _list_history() -> Iterator[Path]:
@@ -165,9 +157,8 @@ def _list_history() -> Iterator[Path]:
 
 
 def _choose_copy_limit(name: str, room_bytes: int) -> int:
-    """Return the size up to which a file is copied. pandoc has no shim, so it cannot replace a file that is mounted."""
-    stem, suffix = os.path.splitext(name)
-    is_rendered = suffix in _RENDERED and any(os.path.exists(stem + one) for one in (".Rmd", ".rmd", ".qmd", ".ipynb"))
+    """Return the size up to which a file is copied instead of mounted."""
+    is_rendered = any(language.is_rendered(name) for language in LANGUAGES)
     return room_bytes if is_rendered else min(room_bytes, COPY_BYTES_MAX)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -55,6 +55,14 @@ class Language:
     """A pattern for its packages on conda-forge. An environment file that lists one of them applies to its steps."""
     word_in_shell: str = ""
     """A shell script or a Makefile with this word counts as code in this language too."""
+    list_caches: Callable[[Mapping[str, bytes]], Iterable[str]] = lambda files: ()
+    """Gets a draft's files by name. Returns the directories with old results of its tools, which no run may see."""
+    is_rendered: Callable[[str], bool] = lambda name: False
+    """Whether one of its tools without the shim may replace this file. A mounted file could not be replaced."""
+    profile: str = ""
+    """The file of a project that the interpreter runs unasked."""
+    simplify_profile: Callable[[bytes], bytes] = lambda content: content
+    """Returns what a project's run gets of that file. If that is empty, the file is hidden."""
 
     @property
     def kinds(self) -> tuple[str, ...]:

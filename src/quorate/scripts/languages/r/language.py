@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from quorate.scripts.languages.r.files import find_files
 from quorate.scripts.languages.r.known_packages import CONDA_PACKAGES
 from quorate.scripts.languages.r.notebook import is_r_notebook
+from quorate.scripts.languages.r.project_tools import is_rendered, list_caches, simplify_profile
 from quorate.scripts.languages.record import Language, StepType
 
 if TYPE_CHECKING:
@@ -34,4 +35,8 @@ R = Language(
     find_needs=_find_needs,
     conda_packages=CONDA_PACKAGES,
     word_in_shell="Rscript",
+    list_caches=list_caches,
+    is_rendered=is_rendered,
+    profile=".Rprofile",
+    simplify_profile=simplify_profile,
 )
