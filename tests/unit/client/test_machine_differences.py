@@ -7,7 +7,7 @@ import pytest
 from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.errors import BadScript
-from quorate.scripts.languages.r.local_installation import warn_of_other_r, warn_of_own_settings
+from quorate.scripts.languages.r.needs import warn_of_other_r, warn_of_own_settings
 from quorate.scripts.languages.shell.differences import list_shell_differences
 from quorate.scripts.request import RunRequest
 from quorate.scripts.settings.host_settings import world_parts
