@@ -8,8 +8,8 @@ import pytest
 from tests.support.download_server import RATES, serving
 
 from quorate.client.drafting import http_fetch
-from quorate.client.drafting.downloads import INDEX, with_downloads
 from quorate.client.drafting.http_fetch import fetch, is_public
+from quorate.client.drafting.unsent_files import INDEX, with_downloads
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.records.draft_origin import Origin, Unsent, accept_any_run
 from quorate.client.records.network_attempts import list_attempts

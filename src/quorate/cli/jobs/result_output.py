@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sys
 from base64 import b64encode
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -18,7 +19,6 @@ from quorate.cli import products
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.bytecode_output import shown_call
 from quorate.cli.jobs.error_sentences import note_price, sentence_of
-from quorate.cli.jobs.result_download import save_with_progress
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
@@ -26,7 +26,7 @@ from quorate.client.formatting.run_endings import bad_end, out_of_stack, stopped
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
-from quorate.client.results.large_files import FileContent, list_contents
+from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.user_warnings import build_refutation_field
 from quorate.model.contract_call import CALL_OUTCOME
@@ -286,3 +286,23 @@ def _output(part: Element) -> dict[str, str | None]:
     except UnicodeDecodeError:
         text = None
     return {"output": text, "output_base64": b64encode(part.written).decode()}
+
+
+async def save_with_progress(
+    files: Mapping[str, FileContent], save: Callable[[], list[SavedFile]], *, json: bool
+) -> list[SavedFile]:
+    """Call `save`, which writes `files`. A download runs in a thread, so that Ctrl-C can interrupt it."""
+    source = next((content.source for content in files.values() if isinstance(content, LargeContent)), None)
+    if not isinstance(source, NodeSource):
+        return save()
+    from quorate.cli.terminal import foreground
+    from quorate.cli.terminal.transfer_display import TransferDisplay
+
+    foreground.on_interruption("interrupted; your node keeps the result, and `quorate result` continues the download")
+    with TransferDisplay(json=json) as display:
+        source.progress = partial(display, "receiving")
+        try:
+            return await asyncio.to_thread(save)
+        except asyncio.CancelledError:
+            source.stop.set()
+            raise
