@@ -27,7 +27,7 @@ ELSEWHERE = {
     "--opening": ("publishing/rerun_inputs.py",),
     "--packages": ("publishing/packages.py",),
     "--save-packages": ("publishing/packages.py", "publishing/rerunning.py"),
-    "--sample": ("publishing/samples.py",),
+    "--sample": ("publishing/rerunning.py",),
     "--sign": ("publishing/rerunning.py", "publishing/ssh_signing.py"),
 }
 """The files that suggest an option only for WebAssembly, for secret shares, for conda or pip, or for a rerun."""

@@ -26,9 +26,9 @@ needed_limits.py   the memory, time and space that a recipe records
 packages.py        gets the runtime and packages of a recipe, and archives them; `first_use` does it as a pipeline
 differences.py     says where two runs differ; `bundle_diff` compares two bundles
 rerun_report.py    the page about a rerun; `seed_effect` says what another seed has shown
-citation.py        title and authors; `ro_crate` describes them for archives, and `step_files` the sources of results
+citation.py        title and authors; `ro_crate` describes them for archives
 adoption.py        signs what the user's own host has computed; `host_checks` finds files that the host has missed
-array_checks.py    checks the results of an array; `samples` draws some of its elements for a rerun
+array_checks.py    checks the results of an array
 processors.py      tells whether the processor can explain a difference
 progress.py        the callback that reports progress
 signing_key.py     the author's key; `ssh_signing` adds their SSH key

@@ -13,7 +13,16 @@ from msgspec.structs import replace
 
 from quorate import errors
 from quorate.bundle.code_files import is_code, is_never_withheld
-from quorate.bundle.format import STDIN, WITHHELD_STDOUT, InputFile, NativeRuntime, RunReport, StepFiles
+from quorate.bundle.format import (
+    DOCUMENT_BYTES_MAX,
+    STDIN,
+    WITHHELD_STDOUT,
+    InputFile,
+    NativeRuntime,
+    RunReport,
+    StepFiles,
+    encode_document,
+)
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
 from quorate.client.results.array_elements import Element
@@ -59,7 +68,7 @@ from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.project_runs import ProjectRun
 from quorate.publishing.project_view import is_users_file, list_parents
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.step_files import group_steps, list_step_files
+from quorate.publishing.step_results import StepRun
 from quorate.publishing.writing import describe_outcome, require_acceptable_recipe
 from quorate.scripts.job_files import placed
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
@@ -443,3 +452,34 @@ def _locate(content: FileContent) -> bytes | Path:
         return content
     assert isinstance(content.source, FolderSource), "a project runs on this machine"
     return content.source.locate(content.file)
+
+
+def group_steps(steps: Sequence[StepRun]) -> list[Sequence[StepRun]]:
+    """Return the runs of each step of the recipe. The elements of an array are its first step."""
+    count = max(1, sum(bool(step.folder) for step in steps))
+    return [steps[:count], *([step] for step in steps[count:])]
+
+
+def list_step_files(
+    steps: Sequence[StepRun], inputs: Collection[str], outputs: Collection[str]
+) -> tuple[StepFiles, ...]:
+    """Return an entry for each step of the recipe, or none at all if they would not fit into the bundle's outcome.
+
+    Only the bundle's `inputs` and `outputs` are named, so a file that a later step has removed stays unknown.
+    """
+    groups = group_steps(steps)
+    last_writers = {path: number for number, group in enumerate(groups, 1) for step in group for path in step.outputs}
+    writers: dict[str, int] = {}
+    entries = []
+    for number, group in enumerate(groups, 1):
+        read = sorted({path for step in group for path in step.result.read if not path.endswith(LAUNCHER_SUFFIX)})
+        entry = StepFiles(
+            inputs=tuple(path for path in read if path in inputs and path not in writers),
+            results=tuple(path for path in read if path in outputs and writers.get(path, 0) == last_writers.get(path)),
+            after=tuple(sorted({writers[path] for path in read if path in writers})),
+            wrote=tuple(sorted(path for path in outputs if last_writers.get(path) == number)),
+        )
+        entries.append(entry)
+        writers |= {path: number for step in group for path in step.outputs}
+    size_bytes = sum(len(encode_document(entry)) for entry in entries)
+    return tuple(entries) if size_bytes <= DOCUMENT_BYTES_MAX // 4 else ()

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
+import random
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
+
+import msgspec
 
 from quorate import errors
 from quorate.bundle import format as layout
@@ -20,18 +24,21 @@ from quorate.bundle.reader import open_bundle
 from quorate.bundle.signatures import did_of_key, sign_outcome
 from quorate.bundle.verify import BundleCheck, check_bundle
 from quorate.bundle.writer import add_evidence, require_room
-from quorate.client.local.local_run import arun_here
+from quorate.client.local.local_run import arun_here, build_task
 from quorate.client.local.places import HERE, Place
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import ResultFiles, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.wall_clock import now_ms
+from quorate.errors import InvalidField
 from quorate.execute.blocking import run_blocking
+from quorate.execute.native import step_chain
 from quorate.execute.native.package_builds import BuildNote
 from quorate.execute.sandbox.backend import MACHINE, TRACER, VARIABLE, choose_own_backend
 from quorate.files.file_formatting import file_size, plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
+from quorate.model.step_array import ARRAY_FILE, StepArray
 from quorate.model.trap import RunStatus
 from quorate.publishing import first_use, packages
 from quorate.publishing.checkouts import check_network_attempts, check_new_files, matches_placeholder
@@ -43,7 +50,6 @@ from quorate.publishing.progress import Progress
 from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_known_edition
 from quorate.publishing.rerun_inputs import GivenInputs, ReaderInputs, gather_inputs
 from quorate.publishing.rerun_report import RerunFacts, render_report, require_report_place, save_report
-from quorate.publishing.samples import draw_sample, find_array
 from quorate.publishing.seed_effect import SeedEffect, judge_seed
 from quorate.publishing.signing_key import load_signing_key, prepare_signing
 from quorate.publishing.writing import describe_outcome
@@ -534,3 +540,34 @@ def _add_evidence(
         return ""
     add_evidence(path, report.bundle, layout.SIGNATURES, signature)
     return "signature"
+
+
+def find_array(run: RecipeRun) -> StepArray | None:
+    """Return the array of a run, if it has one. Raises InvalidField."""
+    may_have_one = ARRAY_FILE in run.files and isinstance(run.recipe.runtime, NativeRuntime)
+    return step_chain.find_array(build_task(draft_run(run))) if may_have_one else None
+
+
+def draw_sample(run: RecipeRun, count: int) -> tuple[RecipeRun, tuple[str, ...]]:
+    """Return the run of `count` elements, and their folders. Raises InvalidField.
+
+    The author must not be able to foresee the draw. An element is given nothing that depends on the others.
+    """
+    array = find_array(run)
+    if array is None or not isinstance(run.recipe.runtime, NativeRuntime):
+        raise InvalidField("the bundle was made without --seeds or --each", field="sample", fix="omit --sample")
+    if not 1 <= count <= len(array.values):
+        limit = f"1 to {len(array.values):,}"
+        raise InvalidField(f"{count} elements cannot be drawn", field="sample", limit=limit, fix="pass such a number")
+    drawn = sorted(random.SystemRandom().sample(range(len(array.values)), count))
+    sample = StepArray(
+        seeds=tuple(array.seeds[index] for index in drawn if array.seeds),
+        inputs=tuple(array.inputs[index] for index in drawn if array.inputs),
+    )
+    settings = run.recipe.runtime.settings
+    first, *later = settings.steps
+    # A step never sees the times of the other steps' scripts.
+    others = {step.path for step in later} - {first.path}
+    times = tuple(one for one in settings.file_times if one.path not in others)
+    run = run.with_native_settings(steps=(first,), file_times=times)
+    return dataclasses.replace(run, files={**run.files, ARRAY_FILE: msgspec.json.encode(sample)}), sample.folders
