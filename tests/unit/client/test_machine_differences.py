@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.errors import BadScript
 from quorate.scripts.languages.r.needs import warn_of_other_r, warn_of_own_settings
 from quorate.scripts.languages.shell.differences import list_shell_differences
 from quorate.scripts.request import RunRequest
-from quorate.scripts.settings.host_settings import world_parts
 
 
 @pytest.mark.parametrize(
@@ -76,8 +76,9 @@ def test_a_script_that_follows_links_is_told_that_they_arrive_as_copies(tmp_path
     (tmp_path / "latest.csv").symlink_to("feb.csv")
     notes = []
     request = RunRequest(program="a.py", files=["feb.csv", "latest.csv"], note=notes.append)
-    for code in (b"open(path)", b"path.resolve()"):
-        world_parts(request, code, ())
+    for code in ("open(path)", "path.resolve()"):
+        (tmp_path / "a.py").write_text(code)
+        builder_of(request).build()
     assert notes == ["the symbolic link latest.csv is sent as a copy, so the job cannot tell where it points"]
 
 

@@ -54,3 +54,11 @@ def test_providers_get_no_tracked_file_outside_the_directory_without_consent() -
     write({"a.py": "print(open('../data/eggs.csv').read())"})
     with pytest.raises(UnsentFiles):
         builder_of(RunRequest(program="a.py", needed="send")).build()
+
+
+def test_a_project_run_needs_consent_for_a_hidden_file_behind_a_linked_directory() -> None:
+    write({"../../.keys/open.csv": "7", "a.py": "print(open('near/eggs.csv').read(), open('far/open.csv').read())"})
+    Path("near").symlink_to("../data")
+    Path("far").symlink_to("../../.keys")
+    with pytest.raises(UnsentFiles, match=r"reads far/open\.csv \[outside this directory\] \(1 file"):
+        builder_of(RunRequest(program="a.py", readers="", is_observed=True))
