@@ -69,6 +69,7 @@ from quorate.publishing.recipe_runs import require_bundle_terms
 from quorate.publishing.step_results import StepInputs, StepResult, StepRun
 from quorate.scripts.job_files import named_as
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
+from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.named_files import is_code
 
@@ -460,7 +461,7 @@ class Project:
         """Tell the user if a failed step has looked for a hidden file, or any step for git's history."""
         done = run.steps[-1].result.done
         sought = {place.lstrip("/") for kind in ("missing", "folders") for place in list_recorded(done, kind)}
-        names = sorted(sought.intersection(map(name_of, run.view.hidden)) - {".Rprofile"})  # that one is no result
+        names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())  # no results
         if folders := [os.path.dirname(name) for name in names if ".git" in Path(name).parts]:
             said = f"the step did not see the history in {folders[0]}, because that would become public"
             fix = f"add --dir {folders[0]} --disclose {folders[0]} before the program's name"
