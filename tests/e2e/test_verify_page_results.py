@@ -136,6 +136,30 @@ def test_tables_that_r_markdown_prepares_with_scripts_are_padded_or_marked(page)
     assert "needs scripts" in frame.eval_on_selector("div", "table => getComputedStyle(table, '::before').content")
 
 
+def test_all_tabs_of_a_report_are_shown_under_their_titles(page):
+    report = """<style>.tab-content > .tab-pane:not(.active) { display: none !important }</style>
+    <ul class="nav"><li><a href="">Table</a></li><li><a href="">Figure</a></li></ul>
+    <div class="tab-content"><div class="tab-pane active">first</div><div class="tab-pane">second</div></div>"""
+    choose(page, bundle_with({"out/report.html": report}))
+    assert frame_of(page, "report.html").inner_text("body").split() == ["Table", "first", "Figure", "second"]
+
+
+def test_many_figures_are_thumbnails_that_a_click_enlarges(page):
+    traces = {f"out/diagnostics/trace{number}.png": png_of(1) for number in range(6)}
+    choose(page, bundle_with(traces | {"out/figure1.pdf": pdf_of()}))
+    figures = page.locator(".gallery > .file")
+    assert figures.locator("summary .name").all_inner_texts()[:2] == ["figure1.pdf", "diagnostics/trace0.png"]
+    figures.first.scroll_into_view_if_needed()
+    page.frame_locator(".thumbnail iframe").locator("img").wait_for()
+    trace = figures.nth(1)
+    trace.locator(".thumbnail img").wait_for()
+    small_px = trace.bounding_box()["width"]
+    trace.locator("summary").click()
+    trace.get_by_role("img", name="The figure diagnostics/trace0.png").last.wait_for()
+    assert trace.bounding_box()["width"] > 2 * small_px
+    assert not trace.locator(".thumbnail").is_visible()
+
+
 def test_pdfs_and_tiffs_are_drawn_and_damaged_ones_are_named(page):
     good = {f"{font}.pdf": pdf_of(font) for font in ("Helvetica", "Symbol", "ZapfDingbats")} | {"a.tiff": tiff_of(2)}
     bad = {"cut.pdf": "%PDF-1.4", "huge.tif": tiff_of(60_000), "cut.ipynb": "{"}

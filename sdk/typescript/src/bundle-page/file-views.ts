@@ -21,6 +21,8 @@ import { nameOf } from "./job-names.js";
 export interface ViewOptions {
   readonly label?: string;
   readonly isOpen?: boolean;
+  /** Shows a small picture for as long as the file is closed. */
+  readonly hasThumbnail?: boolean;
   readonly isCode?: boolean;
   readonly isResult?: boolean;
   readonly tag?: string;
@@ -63,6 +65,7 @@ export function fileView(path: string, file: CheckedFile, options: ViewOptions =
     nameElement(name, "code.name"),
     options.tag && element("span.tag.plain", options.tag),
     element("span.note.size", formatSize(file.sizeBytes)),
+    options.hasThumbnail && thumbnailView(path, file, options),
   );
   const view = element("details.file", summary) as HTMLDetailsElement;
   const report = (fault: unknown) => view.append(message(`The file could not be read again: ${fault}`));
@@ -80,6 +83,20 @@ export function fileView(path: string, file: CheckedFile, options: ViewOptions =
   if (view.open) void load();
   else view.addEventListener("toggle", load, { once: true });
   return view;
+}
+
+/** Only thumbnails near the screen are drawn, because a bundle may have hundreds, and each PDF needs a frame. */
+function thumbnailView(path: string, file: CheckedFile, options: ViewOptions): HTMLElement {
+  const thumbnail = element("div.thumbnail");
+  thumbnail.inert = true;
+  const update = (entries: IntersectionObserverEntry[]) => {
+    const content = element("div");
+    thumbnail.replaceChildren(content);
+    // Opening the file reports the fault.
+    if (entries.at(-1)!.isIntersecting) showContent(content, path, file, options).catch(() => content.remove());
+  };
+  new IntersectionObserver(update, { rootMargin: "50%" }).observe(thumbnail);
+  return thumbnail;
 }
 
 /** With this media type no browser displays the file, so a saved HTML file never runs in the origin of this page. */

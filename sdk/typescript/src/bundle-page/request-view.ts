@@ -6,7 +6,7 @@ import { titleView } from "./citation-view.js";
 import { codeCard, packagesCard } from "./contents-view.js";
 import { card, countOf, element, nameElement, pagedList } from "./elements.js";
 import { isNamed, trustTag } from "./evidence-view.js";
-import { TABLE, fileRow, fileView } from "./file-views.js";
+import { TABLE, type ViewOptions, fileRow, fileView } from "./file-views.js";
 import { describeStep } from "./job-names.js";
 import type { Report } from "./report.js";
 import { groupResults, memberView } from "./results-view.js";
@@ -70,8 +70,10 @@ function answerCard({ outputs, reason, refused }: Answer, asked: readonly string
   const names = [...outputs.keys()];
   const kept = asked.filter((name) => !outputs.has(name) && !refused.has(name));
   const findFile = (path: string) => outputs.get(path);
-  const view = (name: string, isOpen: boolean) =>
-    fileView(name, outputs.get(name)!, { isOpen: isOpen || name === STDOUT || name === LOG, isResult: true, findFile });
+  const view = (name: string, options: ViewOptions) => {
+    const isOpen = options.isOpen || name === STDOUT || name === LOG;
+    return fileView(name, outputs.get(name)!, { ...options, isOpen, isResult: true, findFile });
+  };
   return card(
     "Results",
     "Released by the owner of the data",

@@ -20,13 +20,23 @@ const NAMES_SHOWN = 4;
 /** R draws into this file whatever a script does not save, so named figures matter more. */
 const isDefaultPlot = (path: string) => /(^|\/)Rplots\d*\.pdf$/.test(path);
 
-export function groupResults(paths: readonly string[], view: (path: string, isOpen: boolean) => Node): Child[] {
-  const sorted = paths.toSorted((one, other) => +isDefaultPlot(one) - +isDefaultPlot(other) || byName(one, other));
+/** The main results usually lie above directories of diagnostic ones. */
+const countFolders = (path: string) => path.split("/").length;
+
+export function groupResults(paths: readonly string[], view: (path: string, options: ViewOptions) => Node): Child[] {
+  const sorted = paths.toSorted(
+    (one, other) =>
+      +isDefaultPlot(one) - +isDefaultPlot(other) || countFolders(one) - countFolders(other) || byName(one, other),
+  );
   return GROUPS.flatMap((group) => {
     const own = sorted.filter((path) => GROUPS.find(({ pattern }) => pattern.test(path)) === group);
-    return own.length
-      ? [element("h3", group.title), pagedList(own, (path, at) => view(path, at < group.openCount))]
-      : [];
+    if (!own.length) return [];
+    const heading = element("h3", group.title);
+    if (group.pattern !== FIGURE || own.length <= group.openCount)
+      return [heading, pagedList(own, (path, at) => view(path, { isOpen: at < group.openCount }))];
+    const gallery = pagedList(own, (path) => view(path, { hasThumbnail: true }));
+    gallery.classList.add("gallery");
+    return [heading, element("p.note", "The pictures are the author's content. Choose one to enlarge it."), gallery];
   });
 }
 
@@ -112,7 +122,7 @@ export function resultsCard(bundle: ConsistentBundle): HTMLElement {
   });
   const isWithheld = count < outcome.files.length && stdout.sizeBytes === 0;
   const printed = isWithheld ? element("p.note", "The standard output is withheld.") : view;
-  const groups = groupResults(paths, (path, isOpen) => memberView(bundle, OUTPUTS + path, { isOpen }));
+  const groups = groupResults(paths, (path, options) => memberView(bundle, OUTPUTS + path, options));
   const hasExhibits = paths.some((path) => [REPORT, FIGURE, TABLE].some((pattern) => pattern.test(path)));
   return card(
     "Results",
