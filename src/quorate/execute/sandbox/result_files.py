@@ -20,22 +20,22 @@ _SET_BY_SHIM_NS = 2**32 * 10**9
 
 
 class FilesLeft(NamedTuple):
-    """The new and changed files, and the number of entries that a result cannot contain."""
+    """The new and changed files, and the paths of the entries that a result cannot contain."""
 
     files: tuple[RunFile, ...]
-    left_out: int
+    left_out: list[str]
 
 
 def collect_files(command: JailCommand, printed_bytes: int, result_folder: int | None = None) -> FilesLeft | None:
     """Return the files that the run created or changed, or None if they are too many or too large.
 
     `printed_bytes` of standard output count towards the limit. Large files go to the directory descriptor
-    `result_folder`. Raises WorldError if the disk is full. The result also counts the entries that were left out, such
+    `result_folder`. Raises WorldError if the disk is full. The result also names the entries that were left out, such
     as links and pipes.
     """
     work = scratch.place(command.folder)
     if work.is_symlink() or not work.is_dir():  # a link would lead the supervisor to the provider's own files
-        return FilesLeft(files=(), left_out=1)
+        return FilesLeft(files=(), left_out=["."])
     sources, left_out = _find_results(command, work)
     sizes = {path: source.lstat().st_size for path, source in sources.items()}
     total_bytes = printed_bytes + sum(len(path.encode()) + size for path, size in sizes.items())
@@ -64,17 +64,17 @@ def find_inputs(command: JailCommand) -> dict[str, Path]:
     }
 
 
-def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], int]:
+def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], list[str]]:
     """Find the files that a sandboxed command created or changed in its working directory `work`.
 
-    Returns the file with the content of each, by relative path, and the number of entries that a result cannot contain,
+    Returns the file with the content of each, by relative path, and the entries that a result cannot contain,
     such as links and pipes.
     """
     before: dict[str, bytes | Path] = {file.path: file.content for file in command.files}
     inputs = find_inputs(command) if command.limits.allows_large else {}
     before |= {target.removeprefix(f"{command.inputs_target}/"): source for target, source in inputs.items()}
     sources = {}
-    left_out = 0
+    left_out = []
     for path, entry in _list_entries(work, ""):
         status = entry.stat(follow_symlinks=False)
         moved = inputs.get(os.readlink(entry)) if entry.is_symlink() else None
@@ -83,7 +83,7 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], in
         if stat.S_ISCHR(status.st_mode):  # how an overlay notes a removed file
             continue
         if path_fault(path) or not (moved or stat.S_ISREG(status.st_mode)) or _is_reserved(command, path):
-            left_out += 1
+            left_out.append(path)
         elif moved or _is_written(command, status) or _differs(work / path, status, before.get(path)):
             sources[path] = moved or work / path
     return sources, left_out

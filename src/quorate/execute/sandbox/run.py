@@ -27,6 +27,7 @@ from quorate.execute.sandbox.messages import JailNews, RunCommand
 from quorate.execute.sandbox.observer import Observer
 from quorate.execute.sandbox.result_scan import build_disk_full_error
 from quorate.execute.sandbox.usage import JailUsage, TracedUsage, count_started_threads, list_processes
+from quorate.files.file_formatting import some
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.live_log import PROGRESS_MAX, TAIL_BYTES
 from quorate.model.trap import RunStatus
@@ -298,7 +299,9 @@ class _Jail:
         if code and self._command.advises_on_writes and READ_ONLY.search(self._log.kept):
             self._log.add((b"" if self._log.kept.endswith(b"\n") else b"\n") + UNCHANGEABLE_IMAGE)
         if left.left_out:
-            self._log.add(LEFT_OUT % left.left_out)
+            self._log.add(LEFT_OUT % len(left.left_out))
+        if left.left_out and self._command.is_observed:  # elsewhere, the log must equal that of earlier releases
+            self._log.add(f"left out: {some(sorted(left.left_out))}\n".encode())
         return Execution(
             status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,
             exit_code=code,
