@@ -137,6 +137,26 @@ def describe_numbers(numbers: NumberDifferences) -> str:
     )
 
 
+def differ_by_rounding(one: bytes, other: bytes) -> bool:
+    """Return whether two lines differ at most in the last digits of fractions.
+
+    Those begin at the seventh digit. A large value, such as a sum of money or a time, must also keep its decimals.
+    """
+    if one == other:
+        return True
+    old = _NUMBER.split(one)
+    new = _NUMBER.split(other)
+    if old[::2] != new[::2]:
+        return False
+    for before, after in zip(old[1::2], new[1::2], strict=True):
+        size = abs(float(before))
+        has_integers = before.lstrip(b"+-").isdigit() and after.lstrip(b"+-").isdigit()
+        is_close = abs(float(before) - float(after)) <= max(1e-13 * size, min(1e-6 * size, 1e-4)) < math.inf
+        if before != after and (has_integers or not is_close):
+            return False
+    return True
+
+
 def _differ(old: FileContent, new: FileContent) -> bool:
     if isinstance(old, bytes) and isinstance(new, bytes):
         return old != new

@@ -19,13 +19,16 @@ from quorate.cli.hosts.messages import MADE, OUT, PROJECT, FileEntry
 from quorate.cli.hosts.tickets import Ticket
 from quorate.cli.terminal import confirmation, render
 from quorate.cli.terminal.publishing_notes import print_progress
-from quorate.files.file_formatting import printable, some
+from quorate.client.results.result_files import require_folders
+from quorate.files.file_formatting import some
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.workspace import path_fault
 from quorate.publishing.decisions import Consent, read_decisions
+from quorate.publishing.project_lock import find_private_results
 from quorate.publishing.project_record import ProjectRecord, open_record
+from quorate.publishing.saved_permissions import require_link_permission
 
 _USE_OUT = "save the results elsewhere with quorate result {} --out DIR"
 
@@ -52,7 +55,7 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
         connection.fetch(needed, folder := Path(name))
         if messages.OWN_FILES in needed:  # first, so that no interruption leaves a result that passes for an input
             record.import_own_files((folder / messages.OWN_FILES).read_bytes())
-        _save({path: one for path, one in targets.items() if path in needed}, folder, results, ticket)
+        _save({path: one for path, one in targets.items() if path in needed}, folder, results, ticket, record)
         ticket.is_collected = True  # if the user refuses to publish, a corrected command must be able to start
         ticket.save()
         if ticket.report:
@@ -108,14 +111,23 @@ def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
             f"it offers the result {path[:80]!a}, which has no place here", fix="run quorate cancel"
         )
     root = out.absolute() if out else Path(ticket.places[top])
-    for folder in (root / parent for parent in Path(inner).parents[:-1]):
-        if folder.is_symlink() or folder.is_file():
-            said = f"{printable(str(folder))} is a link or a file, and the result needs a directory there"
-            raise errors.InvalidField(said, field="out", fix=_USE_OUT.format(ticket.id))
+
+    def allow_link(link: Path) -> None:
+        with contextlib.chdir(ticket.directory):  # a permission belongs to the project's directory
+            require_link_permission(Path(os.path.relpath(link)), confirmation.asker(default=False))
+
+    try:
+        require_folders(root, Path(inner), allow_link if top == PROJECT and not out else None)
+    except errors.InvalidField as fault:
+        if fault.field == "out":
+            fault.fix = _USE_OUT.format(ticket.id)
+        raise
     return root / inner
 
 
-def _save(targets: Mapping[str, Path], folder: Path, results: Mapping[str, FileEntry], ticket: Ticket) -> None:
+def _save(
+    targets: Mapping[str, Path], folder: Path, results: Mapping[str, FileEntry], ticket: Ticket, record: ProjectRecord
+) -> None:
     """The host has decided what a result may replace. That holds only for a file that is still as it was sent."""
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     replaceable = present.keys() - messages.list_changed(present, ticket.sent).keys()
@@ -124,6 +136,7 @@ def _save(targets: Mapping[str, Path], folder: Path, results: Mapping[str, FileE
     elif OUT in ticket.places:  # `rerun --out` replaces files
         replaceable = set(present)
     taken = set(targets.values())
+    shared = record.state.files.keys() - find_private_results(record)
     beside = []
     for path, target in targets.items():
         place = target
@@ -133,7 +146,10 @@ def _save(targets: Mapping[str, Path], folder: Path, results: Mapping[str, FileE
             place = next(one for one in free if one not in taken and not one.is_symlink())
             beside.append(os.path.relpath(place))
         place.parent.mkdir(parents=True, exist_ok=True)
-        with (folder / path).open("rb") as source, open_replacement(place, mode=0o600, sync=None) as file:
+        top, _, inner = path.partition("/")
+        is_shared = top == PROJECT and os.path.relpath(Path(ticket.places[top], inner)) in shared
+        mode = 0o666 if is_shared else 0o600
+        with (folder / path).open("rb") as source, open_replacement(place, mode=mode, sync=None) as file:
             shutil.copyfileobj(source, file)
         (folder / path).unlink()
         os.utime(place, ns=(results[path].modified_ns,) * 2)

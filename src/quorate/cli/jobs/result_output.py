@@ -277,7 +277,11 @@ def ends_as_data(parts: tuple[Element, ...], written: dict[str, Any] | None) -> 
 
 
 def saved_as_data(saved: list[SavedFile]) -> list[dict[str, str]]:
-    return [{"path": file.path, "place": str(file.place), "how": file.how} for file in saved]
+    entries = [{"path": file.path, "place": str(file.place), "how": file.how} for file in saved]
+    for entry, file in zip(entries, saved, strict=True):
+        if file.difference:
+            entry["difference"] = file.difference
+    return entries
 
 
 def _output(part: Element) -> dict[str, str | None]:

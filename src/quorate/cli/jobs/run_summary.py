@@ -257,6 +257,7 @@ def files_parts(saved: Sequence[SavedFile], again: str = "quorate result") -> li
         "same": "{places} as before",
         "replaced": "replaced {places}",
         "beside": "kept your {paths} and wrote {places}" + hint,
+        "equivalent": "kept your {paths}, the same but for metadata or last digits",
         "withheld": "left out {paths}, which your tools might run " + f"({again} --out NEW_DIRECTORY saves all)",
     }
     parts = []

@@ -44,6 +44,8 @@ def announce_bundle(made: MadeBundle, *, is_json: bool) -> dict[str, Any]:
     facts: dict[str, Any] = {"path": str(path), "id": report.bundle, "signer": made.signer}
     if made.public:
         facts |= {"public": made.public, "private": made.private, "changed": made.changed, "derived": made.derived}
+    if made.differences:
+        facts["differences"] = made.differences
     beside = {"large_folder": made.large_folder, "opening": made.opening}
     return facts | {name: str(place) for name, place in beside.items() if place}
 

@@ -1,16 +1,17 @@
 """Writes the files of a result into a folder of the user.
 
 Providers chose the paths, and the program may be a stranger's. So nothing is written through a link, and no file of the
-user is replaced unless the caller allows it. The folder in which the user works gets no file that tools would run
+user is replaced, unless the caller allows it. The folder in which the user works gets no file that tools would run
 unasked: a new `pandas.py` there would be imported by the next script.
 """
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import os
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -26,6 +27,7 @@ from quorate.client.results.large_files import (
 )
 from quorate.client.results.partial_downloads import download_file, measure_partial
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.files.file_formatting import printable
 from quorate.files.free_space import find_nearest_folder, measure_free_bytes
 from quorate.files.job_paths import name_of
 from quorate.files.replacement import open_replacement
@@ -46,15 +48,34 @@ class SavedFile(NamedTuple):
     """Where and how the result's file `path` was saved.
 
     `beside` means under another name, because a different file has its name. `withheld` means not at all, because tools
-    might run it. `backup` is where the replaced file lies now. `is_guarded` says that the user's file would be kept
-    even with `out`.
+    might run it, and `equivalent` because the user's file differs only in metadata or last digits. `backup` is where
+    the replaced file lies now. `is_guarded` says that the user's file would be kept even with `out`. `difference` says
+    how a project's result differs from the file that the user's own run has left.
     """
 
     path: str
     place: Path
-    how: Literal["new", "same", "replaced", "beside", "withheld"]
+    how: Literal["new", "same", "replaced", "beside", "withheld", "equivalent"]
     backup: Path | None = None
     is_guarded: bool = False
+    difference: str = ""
+
+
+class OwnRules(NamedTuple):
+    """What holds for the results of the user's own project. The defaults are the rules for a stranger's job.
+
+    A file that `is_own`, because the same program saved it earlier, is always replaced. A result that is among the
+    `equivalent` ones gets no duplicate beside the user's file. Unless it `is_private`, its mode follows the umask.
+    `allow_link` raises a UserError if results must not be saved behind this link to a directory.
+    """
+
+    is_own: Callable[[Path], bool] = lambda place: False
+    equivalent: Collection[str] = ()
+    is_private: Callable[[Path], bool] = lambda place: True
+    allow_link: Callable[[Path], None] | None = None
+
+
+_FOR_STRANGERS = OwnRules()
 
 
 def save_files(
@@ -63,15 +84,14 @@ def save_files(
     right: Callable[[str, Path], MayReplace] = lambda path, place: "yes",
     is_expected: Callable[[str], bool] = lambda path: False,
     *,
-    is_own: Callable[[Path], bool] = lambda place: False,
+    rules: OwnRules = _FOR_STRANGERS,
     before: Callable[[list[SavedFile]], None] = lambda planned: None,
 ) -> list[SavedFile]:
-    """Write the files, each completely or not at all, and readable only by the user.
+    """Write the files, each completely or not at all, and by default readable only by the user.
 
     In `out` they replace older files, if they have the `right`. Without `out` they go to the current folder, where
     nothing is replaced. A file from above the working folder goes there only if it `is_expected`, and else into
-    `outside/`. A file that `is_own`, because the same program saved it earlier, is always replaced. `before` is told
-    the plan before anything is written. Raises a UserError.
+    `outside/`. `before` is told the plan before anything is written. Raises a UserError.
     """
     files = list_contents(files)
     require_paths(sorted(files), "result")
@@ -84,13 +104,13 @@ def save_files(
                 "two files of the result have the same name", field="result", fix="let the program rename one"
             )
         named = {name: files[path] for name, path in paths.items()}
-        saved = [_planned(name, named, out, guarded, partial(right, path), is_own) for name, path in paths.items()]
+        saved = [_planned(name, named, out, guarded, partial(right, path), rules) for name, path in paths.items()]
         unwritten = [file for file in saved if _needs_writing(file, named[file.path])]
         downloaded_bytes = sum(measure_partial(named[file.path], file.place) for file in unwritten)
         _require_space([named[file.path] for file in unwritten], out or Path(), downloaded_bytes)
         before(saved)
         for file in unwritten:
-            _write(file.place, named[file.path], file.backup)
+            _write(file, named[file.path], 0o600 if rules.is_private(file.place) else 0o666)
     except OSError as fault:
         what = f"{fault.filename or out or '.'}: {fault.strerror}"
         if fault.errno in DISK_FULL_CODES:
@@ -151,21 +171,19 @@ def _planned(
     out: Path | None,
     guarded: bool,
     right: Callable[[Path], MayReplace],
-    is_own: Callable[[Path], bool],
+    rules: OwnRules,
 ) -> SavedFile:
     root = out or Path()
     inner = Path(path)
     place = root / inner
     if guarded and _RUN_UNASKED.search(re.sub(r"^(\.\./)+", "", path)):
         return SavedFile(path, place, "withheld")
-    for folder in (root / parent for parent in inner.parents[:-1]):
-        if folder.is_symlink() or (folder.exists() and not folder.is_dir()):
-            raise _in_the_way(f"{folder} is a link or a file, and the result needs a directory there")
+    require_folders(root, inner, rules.allow_link)
     if not os.path.lexists(place):
         return SavedFile(path, place, "new")
     if _holds(place, files[path]):
         return SavedFile(path, place, "same")
-    if is_own(place):
+    if rules.is_own(place):
         return SavedFile(path, place, "replaced")
     given = "no" if place.is_dir() else right(place)
     may = "no" if out is None else given
@@ -176,8 +194,20 @@ def _planned(
     places = (root / name for name in names if name.as_posix() not in files)
     if may == "unknown":
         return SavedFile(path, place, "replaced", next(other for other in places if not os.path.lexists(other)))
-    free = next(other for other in places if not os.path.lexists(other) or is_own(other) or _holds(other, files[path]))
+    free = next(one for one in places if not os.path.lexists(one) or rules.is_own(one) or _holds(one, files[path]))
+    # An existing duplicate must not go stale, and a step is skipped only while its large results are saved.
+    if path in rules.equivalent and out is None and not free.exists() and isinstance(files[path], bytes):
+        return SavedFile(path, place, "equivalent")
     return SavedFile(path, free, "beside", is_guarded=given == "no")
+
+
+def require_folders(root: Path, inner: Path, allow_link: Callable[[Path], None] | None) -> None:
+    """Raise a UserError if a file, or a link that is not allowed, lies where the result `inner` needs a directory."""
+    for folder in (root / parent for parent in inner.parents[:-1]):
+        if allow_link and folder.is_symlink() and folder.is_dir():
+            allow_link(folder)
+        elif folder.is_symlink() or (folder.exists() and not folder.is_dir()):
+            raise _in_the_way(printable(f"{folder} is a link or a file, and the result needs a directory there"))
 
 
 def _holds(place: Path, content: FileContent) -> bool:
@@ -189,12 +219,14 @@ def _holds(place: Path, content: FileContent) -> bool:
         return hashlib.file_digest(file, "sha256").digest() == content.file.sha256
 
 
-def _write(place: Path, content: FileContent, backup: Path | None) -> None:
+def _write(saved: SavedFile, content: FileContent, mode: int) -> None:
+    place = saved.place
+    backup = saved.backup
     place.parent.mkdir(parents=True, exist_ok=True)
     if isinstance(content, LargeContent) and isinstance(content.source, NodeSource):
         download_file(content.source, content.file, place, backup)
         return
-    with open_replacement(place, mode=0o600, sync=None) as file:
+    with open_replacement(place, mode=mode, sync=None) as file:
         if not isinstance(content, LargeContent):
             file.write(content)
         elif not _move(content, Path(file.name)):
@@ -207,9 +239,13 @@ def _write(place: Path, content: FileContent, backup: Path | None) -> None:
 
 
 def _move(content: LargeContent, temporary: Path) -> bool:
+    """Move a large file over the empty `temporary` one, whose mode and group it takes."""
+    status = temporary.stat()
     if not isinstance(content.source, RunFolderSource) or not content.source.move(content.file, temporary):
         return False
-    temporary.chmod(0o600)
+    with contextlib.suppress(PermissionError):  # the user may be no member of the directory's group
+        os.chown(temporary, -1, status.st_gid)
+    temporary.chmod(status.st_mode & 0o777)
     return True
 
 

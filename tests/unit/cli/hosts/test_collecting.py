@@ -97,7 +97,7 @@ def test_a_result_is_not_saved_below_a_link_or_a_file(ticket, hosted, folder, tm
     os.symlink(tmp_path, "link")
     write({"notes.txt": ""})
     end_run(hosted, {f"project/{folder}/a": ""})
-    with pytest.raises(InvalidField, match="is a link or a file"):
+    with pytest.raises(InvalidField, match=r"is a link (or a file|to)"):
         save(ticket)
 
 
