@@ -1,5 +1,6 @@
 """What a host gets and returns. A pipe stands for ssh, and a mock of sbatch runs its jobs at once."""
 
+import os
 import sys
 from pathlib import Path
 
@@ -90,6 +91,17 @@ def test_a_repeated_result_replaces_no_file(author):
     write({"r.txt": "first"})
     author.run("result")
     assert [Path(name).read_text() for name in ("r.txt", "r.1.txt")] == ["first", "second"]
+
+
+def test_results_are_compared_follow_the_umask_and_may_lie_behind_a_link(author, tmp_path):
+    (tmp_path / "disk").mkdir()
+    Path("results").symlink_to(tmp_path / "disk")
+    write({"a.py": "open('results/r.txt', 'w').write('1')\nopen('mean.txt', 'w').write('2')", "mean.txt": "4"})
+    write({"b.py": "open('n.txt', 'w').write(open('people.txt').read())", "people.txt": "Ann", "usual": ""})
+    done = author.run("run --save --on lab --dir results --withhold people.txt a.py --then b.py")
+    assert "your mean.txt differs from the result" in done.err
+    assert os.stat(tmp_path / "disk/r.txt").st_mode == os.stat("usual").st_mode
+    assert os.stat("n.txt").st_mode & 0o777 == 0o600
 
 
 def test_a_result_keeps_an_edited_file_and_can_be_saved_elsewhere(author):

@@ -15,7 +15,7 @@ import dataclasses
 import os
 import re
 import time
-from collections.abc import Callable, Collection, Coroutine, Sequence
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
@@ -114,6 +114,7 @@ class MadeBundle:
         changed: The files that have become public and the results that differ since the last bundle, or None if there
             was none.
         derived: The public outputs that derive from withheld files. The printed output is called "stdout".
+        differences: For each result that really differs from the file that your own run has left, how it differs.
     """
 
     path: Path
@@ -127,13 +128,16 @@ class MadeBundle:
     private: tuple[str, ...] = ()
     changed: tuple[str, ...] | None = None
     derived: tuple[str, ...] = ()
+    differences: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
 
 class LocalRunner:
     """Drafts and starts the first run. A command overrides these steps, to add its options and to show the output.
 
-    `out` is the directory that will get the result files.
+    `out` is the directory that will get the result files. `ask` puts a question to the user, if there is a terminal.
     """
+
+    ask: Callable[[str], bool] | None = None
 
     def __init__(self, progress: Progress, out: Path | None = None) -> None:
         self.progress = progress

@@ -49,6 +49,7 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 from quorate.model.workspace import RunInput
 from quorate.publishing.array_checks import list_warnings
+from quorate.publishing.author_results import compare_results, tell_differences
 from quorate.publishing.bundle_contents import BundleContents
 from quorate.publishing.citation import CITATION_FILE, read_citation
 from quorate.publishing.confirmation import Mismatch, StepChecker, Verdict
@@ -154,7 +155,7 @@ class ProjectBundleMaker(BundleMaker):
                 self._progress("note", line)
             made, run = self.publish_run(project, first)
             if out:  # only now, because a result may replace an input
-                save_results(project.record, run, out, checked)
+                save_results(project.record, run, project.runner, checked)
         return made
 
     def publish_run(self, project: Project, first: ProjectRun) -> tuple[MadeBundle, ProjectRun]:
@@ -165,6 +166,8 @@ class ProjectBundleMaker(BundleMaker):
         run, candidate, recipe, verdict = self._confirm_run(project, first)
         (result,) = run.ran.elements
         require_result(result)
+        compare_results(project.record, result, run.input_names)
+        tell_differences(project.record, self._progress)
         contents = BundleContents(run, recipe, candidate.placeholders, self._path)
         contents.withhold(self._consent, project.record, project.runner.out)
         recipe = contents.review(self._consent, self._progress)
@@ -207,7 +210,9 @@ class ProjectBundleMaker(BundleMaker):
         project.record.save()
         public = tuple(dict.fromkeys((*contents.public, *([CITATION_FILE] if report.citation else []))))
         made = dataclasses.replace(made, public=public, private=contents.private, derived=contents.derived)
-        return dataclasses.replace(made, changed=changed, stdout=result.written), run
+        return dataclasses.replace(
+            made, changed=changed, stdout=result.written, differences=project.record.differences
+        ), run
 
     def _confirm_run(self, project: Project, first: ProjectRun) -> _Attempt:
         """Return the run with the fewest files on which all of its steps give their bytes again."""

@@ -80,6 +80,12 @@ def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
     return entries
 
 
+def find_private_results(record: ProjectRecord) -> set[str]:
+    """Return the names of the results that only their owner may read."""
+    listed = {name: result for line in read_lock() for name, result in line.result.items()}
+    return _find_private(record, Entries(result=listed))
+
+
 def _find_private(record: ProjectRecord, listed: Entries) -> set[str]:
     """Return the results that are withheld, or that derive from withheld files and are not disclosed."""
     state = record.state

@@ -124,6 +124,11 @@ class ProjectRecord:
         """The paths in the job of the results that this command has saved."""
         self.claimed: set[str] = set()
         """The results of which the lock has a content that this record did not know."""
+        self.compared: dict[tuple[str, bytes], str | None] = {}
+        """How the author's files have differed from this command's results, by the name and digest of each result."""
+        self.differences: dict[str, str] = {}
+        """The real ones among those differences for the latest results, by name."""
+        self.has_told_differences = False
         self.withheld: Collection[str] = ()
         """What this command withholds. `quorate.toml` may not have it yet."""
 

@@ -6,15 +6,16 @@ import os
 import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorate.client.draft import Draft
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import hash_content, list_contents
-from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.results.result_files import OwnRules, SavedFile, save_files
 from quorate.crypto.digests import digest
-from quorate.errors import PolicyRefused
+from quorate.errors import InvalidField, PolicyRefused
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import list_recorded
 from quorate.files.file_formatting import printable, some
@@ -22,10 +23,16 @@ from quorate.files.job_paths import name_of
 from quorate.files.project_files import LOCK_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.step_array import ELEMENTS_FOLDER
+from quorate.publishing.author_results import compare_results
+from quorate.publishing.decisions import read_decisions
+from quorate.publishing.making import LocalRunner
 from quorate.publishing.progress import Progress
+from quorate.publishing.project_lock import find_private_results
 from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, is_gone
 from quorate.publishing.project_view import list_parents
+from quorate.publishing.saved_permissions import remember_links, require_link_permission
 from quorate.publishing.step_results import StepRun, match_patterns
+from quorate.scripts.request import RunRequest
 from quorate.scripts.tracked_files import list_tracked
 
 if TYPE_CHECKING:
@@ -34,14 +41,16 @@ if TYPE_CHECKING:
 _NUMBER_OF_COPY = re.compile(r"\.\d+(?=(\.[^./]*)?$)")
 
 
-def save_results(record: ProjectRecord, run: ProjectRun, out: Path | None, checked: RunRecord) -> list[SavedFile]:
+def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord) -> list[SavedFile]:
     """Save the result files. They replace the old results that the steps did not see, unless the user changed them."""
     contents = list_contents(run.ran.elements[0].files)
     writers = {path: step.name for step in run.steps for path in step.outputs}
-    read = {os.path.relpath(run.view.sources[path]) for path in run.inputs if path in run.view.sources}
+    read = run.input_names
     job = run.draft.origin.job if run.draft.origin else None
     paths = {name_of(path): path for path in contents} | {path.removeprefix("."): path for path in contents}
     own: list[str] = []
+    private: set[str] = set()
+    compared = compare_results(record, run.ran.elements[0], read)
 
     commands = {step.name: _digest_arguments(step) for step in run.steps}
     failed = {*map(name_of, run.steps[-1].outputs)} if run.steps[-1].result.done.exit_code else set()
@@ -63,12 +72,13 @@ def save_results(record: ProjectRecord, run: ProjectRun, out: Path | None, check
         for file in planned:
             name = os.path.relpath(file.place)
             path = file.path if file.path in contents else paths[file.path]
-            if file.how != "withheld" and name not in read:
+            if file.how not in ("withheld", "equivalent") and name not in read:
                 record.add_own_file(name, writers[path], hash_content(contents[path]), commands[writers[path]])
                 record.state.files[name].output = name_of(path)
                 new = (folder for folder in list_parents([name]) if not os.path.lexists(folder))
                 record.state.folders |= dict.fromkeys(new, writers[path])
                 own.append(name)
+        private.update(find_private_results(record), read if record.withheld or read_decisions().withheld else ())
         record.save()
 
     def is_expected(path: str) -> bool:
@@ -77,12 +87,37 @@ def save_results(record: ProjectRecord, run: ProjectRun, out: Path | None, check
         return checked.is_expected(path) or folder in list_tracked_folders()
 
     list_tracked_folders = cache(lambda: set(map(os.path.dirname, list_tracked())))
-    saved = save_files(contents, out, checked.right_to_replace, is_expected, is_own=is_own, before=remember)
+    rules = OwnRules(
+        is_own=is_own,
+        equivalent={name for name, difference in compared.items() if not difference} - read,
+        is_private=lambda place: os.path.relpath(place) in private,
+        allow_link=partial(require_link_permission, ask=runner.ask),
+    )
+    saved = save_files(contents, runner.out, checked.right_to_replace, is_expected, rules=rules, before=remember)
     for name in own:
         record.stamp_own_file(name)
     record.save()
     record.saved_paths.update(map(job.path_of, own) if job else ())
-    return saved
+    return [file._replace(difference=compared.get(file.path, "")) for file in saved]
+
+
+def check_links(record: ProjectRecord, request: RunRequest, draft: Draft, runner: LocalRunner) -> None:
+    """Get the permission for links to directories of results before the run. Raises InvalidField.
+
+    Earlier results show that the steps write there. If only their text names such a directory, they may never use it.
+    """
+    assert draft.origin is not None
+    remember_links(request.folders)
+    sent = {*map(name_of, draft.origin.sent)}
+    written = list_parents([name for name, file in record.state.files.items() if file.step in sent])
+    for name in sorted(written | (sent - list_parents(sent))) if runner.out is None else ():
+        try:
+            if os.path.islink(name) and os.path.isdir(name):
+                require_link_permission(Path(name), runner.ask)
+        except InvalidField as fault:
+            if name in written:
+                raise
+            runner.progress("note", ImportantNote(f"{fault.message}; if a step writes there, {fault.fix}"))
 
 
 def review_old_results(record: ProjectRecord, run: ProjectRun, out: Path | None, progress: Progress) -> None:

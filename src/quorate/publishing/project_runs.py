@@ -60,10 +60,11 @@ from quorate.model.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
 from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, MIB, Millis
 from quorate.publishing.array_checks import list_warnings, require_combined
+from quorate.publishing.author_results import tell_differences
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs, open_record
-from quorate.publishing.project_results import review_old_results
+from quorate.publishing.project_results import check_links, review_old_results
 from quorate.publishing.project_view import ProjectView, is_users_file, show_project
 from quorate.publishing.recipe_runs import require_bundle_terms
 from quorate.publishing.step_results import StepInputs, StepResult, StepRun
@@ -121,6 +122,11 @@ class ProjectRun(NamedTuple):
         return frozenset().union(*(step.inputs for step in self.steps))
 
     @property
+    def input_names(self) -> set[str]:
+        """The places of those files, from the current directory."""
+        return {os.path.relpath(self.view.sources[path]) for path in self.inputs if path in self.view.sources}
+
+    @property
     def wall_ms(self) -> int:
         """The time that all steps took when they ran."""
         return sum(step.result.done.wall_ms for step in self.steps)
@@ -169,6 +175,7 @@ class Project:
             request = dataclasses.replace(request, files=(*request.files, *array.inputs))
         draft = self._redraft(request, allowance.budget_micro if allowance else None)
         self._choices.on_drafted(draft)
+        check_links(self.record, request, draft, self.runner)
         if self._choices.is_forced:
             self.record.state.checks.clear()
         self._set_clock()
@@ -200,8 +207,7 @@ class Project:
         review_old_results(self.record, run, self.runner.out, self.runner.progress)
         self._check_array(run)
         if is_ok:
-            sources = (run.view.sources[path] for path in run.inputs if path in run.view.sources)
-            self.record.keep_last_run(self._request, self._used, [*map(os.path.relpath, sources)])
+            self.record.keep_last_run(self._request, self._used, run.input_names)
         return run
 
     def repeat(self, run: ProjectRun, tree: JobTree) -> ProjectRun:
@@ -479,6 +485,7 @@ def open_project(request: RunRequest, choices: ProjectChoices, runner: LocalRunn
         contextlib.closing(Project(request, choices, runner, record)) as project,
     ):
         yield project
+        tell_differences(record, runner.progress)  # last, so that the steps' output does not bury them
 
 
 async def cancel_all(running: Collection[asyncio.Future[Any]]) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.errors import InvalidField, NotAllowed
-from quorate.files.file_formatting import quote_words
+from quorate.files.file_formatting import printable, quote_words
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.tilde import expanded
 from quorate.files.user_cache import cache_folder
@@ -72,7 +72,8 @@ def list_permissions(command: SavedCommand) -> Iterator[Permission]:
     ]
     for option, name, source in sources:
         if _is_outside(source) or _belongs_to_tool(source) or is_secret(Path(source), Path()):
-            yield Permission((option, name), f"reads {_resolve(source)}", _resolve(source))
+            effect = "reads, and may save results in," if option == "--dir" and os.path.islink(source) else "reads"
+            yield Permission((option, name), f"{effect} {_resolve(source)}", _resolve(source))
 
 
 def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask: Callable[[str], bool] | None) -> None:
@@ -87,6 +88,24 @@ def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask:
         options = quote_words([word for one in missing for word in one.words])
         raise NotAllowed(said, fix=f"remove them from quorate.toml, or allow them by adding to your command: {options}")
     remember_permissions(missing)
+
+
+def remember_links(folders: Sequence[str | os.PathLike[str]]) -> None:
+    """Remember that the user has passed these directories, so that results may be saved behind the links among them."""
+    links = (os.path.normpath(placed(name)[1]) for name in folders)
+    remember_permissions([*list_permissions(SavedCommand(dir=tuple(filter(os.path.islink, links))))])
+
+
+def require_link_permission(link: Path, ask: Callable[[str], bool] | None) -> None:
+    """Raise InvalidField unless results may be saved behind the link. A repository may have brought it along."""
+    for permission in list_permissions(SavedCommand(dir=(str(link),))):
+        if not os.path.exists(permission.locate()):
+            said = printable(f"{link} is a link to {permission.target}, which you have not yet allowed for results")
+            if not (ask and ask(f"{said}. Allow it from now on?")):
+                option = printable(quote_words(permission.words))
+                fix = f"allow it by adding {option} to one run, or save the results with --out DIR"
+                raise InvalidField(said, field="dir", fix=fix)
+            remember_permissions([permission])
 
 
 def remember_permissions(permissions: Sequence[Permission]) -> None:

@@ -41,6 +41,7 @@ from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, requir
 from quorate.publishing.project_results import review_old_results, save_results
 from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
 from quorate.publishing.recipe_runs import RecipeRun
+from quorate.publishing.saved_permissions import remember_links
 from quorate.scripts.request import RunRequest
 
 if TYPE_CHECKING:
@@ -57,6 +58,7 @@ class _ShownRunner(LocalRunner):
         self._options = options
         self._output = output
         self._announced: bytes | None = None
+        self.ask = confirmation.asker(default=False)
         self.live = PassingOn(with_output=where.stdout is None)
 
     def draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
@@ -96,6 +98,7 @@ def run_project(
         from quorate.cli.hosts.starting import start_run  # other runs should not wait for this
 
         parse_array(result_options.seeds, "", options.seed)  # a mistake should not cost a login
+        remember_links(options.dir)
         return start_run(request, options, result_options, output, clock_ms, on_drafted)
     runner = _ShownRunner(options, where, output)
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None
@@ -128,9 +131,9 @@ def run_project(
         def save(record: RunRecord, parts: Sequence[Element]) -> list[SavedFile]:
             saves.append(record)
             foreground.on_interruption("interrupted; the same command continues without repeating the finished steps")
-            saved = save_results(project.record, runs[-1], where.folder, record)
+            saved = save_results(project.record, runs[-1], runner, record)
             if hosted:
-                hosted.saved.extend(file.place for file in saved if file.how != "withheld")
+                hosted.saved.extend(file.place for file in saved if file.how not in ("withheld", "equivalent"))
             return saved
 
         def publish() -> dict[str, Any]:
@@ -164,7 +167,7 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
             review_old_results(project.record, run, where.folder, project.runner.progress)
 
         def save(record: RunRecord, parts: Sequence[Element]) -> list[SavedFile]:
-            return save_results(project.record, run, where.folder, record)
+            return save_results(project.record, run, project.runner, record)
 
         return run_as_job(draft, options, where._replace(review=review, save=save), "", output, allowance)
 
