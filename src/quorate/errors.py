@@ -13,7 +13,100 @@ import errno
 
 TYPE_CHECKING = False  # every command loads this file, and `typing` is slow to load
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from typing import Self
+
+OPTION_OF_FIELD = {
+    "memory_bytes": "memory-mib",
+    "run_ms": "run-seconds",
+    "output_bytes": "output-kib",
+    "storage_bytes": "storage-mib",
+    "bandwidth_bytes_per_s": "bandwidth-kib",
+    "replicas": "replication",
+    "match_ms": "match-seconds",
+    "transfer_ms": "transfer-seconds",
+    "verify_ms": "verify-seconds",
+    "prove_ms": "prove-seconds",
+}
+"""The fields of a job that the command line sets under another name."""
+
+
+class Options:
+    """Options that a fix advises together. They are named by their keywords in Python.
+
+    Args:
+        *names: Options that are only named.
+        **values: Options with a value. True stands for a switch, and a list for an option that is repeated.
+    """
+
+    def __init__(self, *names: str, **values: str | int | list[str]) -> None:
+        self.names = names
+        self.values = values
+
+    def as_words(self) -> list[str]:
+        """Return the options as the words of a command."""
+        words = []
+        for name, value in (dict.fromkeys(self.names, True) | self.values).items():
+            flag = "--" + OPTION_OF_FIELD.get(name, name).replace("_", "-")
+            if value is True:
+                words.append(flag)
+                continue
+            for word in value if isinstance(value, list) else [str(value)]:
+                # Unless it is joined to its flag, a value with a leading hyphen is read as an option.
+                words += [f"{flag}={word}"] if word.startswith("-") else [flag, word]
+        return words
+
+    def for_command_line(self) -> str:
+        """Return the options as they are typed in a shell."""
+        return " ".join(map(quote_word, self.as_words()))
+
+    def __str__(self) -> str:
+        # A plain text may reach a shell as well, for example through the API, so it has both spellings.
+        keywords = [*self.names, *(f"{name}={value!r}" for name, value in self.values.items())]
+        return f"{', '.join(keywords)} ({self.for_command_line()})"
+
+
+class Fix:
+    """Advice that consists of texts and options. `str` spells it for Python, and the texts are never changed.
+
+    Args:
+        *parts: The texts, options and other fixes, in their order.
+    """
+
+    def __init__(self, *parts: str | Options | Fix) -> None:
+        self.parts = parts
+
+    @classmethod
+    def join(cls, separator: str, parts: Iterable[str | Options | Fix]) -> Fix:
+        """Return the parts that are not empty, with `separator` between them.
+
+        Args:
+            separator: A text such as ", or ".
+            parts: The texts, options and fixes.
+        """
+        separated = [each for part in parts if str(part) for each in (separator, part)]
+        return cls(*separated[1:])
+
+    def for_command_line(self) -> str:
+        """Return the advice with its options as they are typed in a shell."""
+        return "".join(part if isinstance(part, str) else part.for_command_line() for part in self.parts)
+
+    def __str__(self) -> str:
+        return "".join(map(str, self.parts))
+
+
+def quote_word(word: str) -> str:
+    """Quote a word for a shell. An error is one printable line, so other characters become escapes.
+
+    Args:
+        word: The word, such as the name of a file.
+    """
+    import shlex  # slow to load, and most commands do not fail
+
+    if word.isprintable():
+        return shlex.quote(word)
+    data = word.encode(errors="surrogateescape")
+    return "$'" + "".join(chr(byte) if bytes([byte]).isalnum() else f"\\x{byte:02x}" for byte in data) + "'"
 
 
 class QuorateError(Exception):
@@ -28,23 +121,42 @@ class QuorateError(Exception):
         fix: What to do about it. Default: empty.
 
     Attributes:
+        advice: The fix with its options as data. `fix` is its text.
         retry_after_s: How many seconds to wait before trying again, or 0 if that is unknown.
         failed_job: The id of the job on a network whose failure this error reports, or empty.
         paid_micro: What that job has cost, in micro-credits, or None if it is not settled yet.
         due_micro: Until then, about what it will cost according to its providers, or 0 if that is unknown.
     """
 
+    advice = Fix()
     retry_after_s = 0
     failed_job = ""
     paid_micro: int | None = None
     due_micro = 0
 
-    def __init__(self, message: str, *, field: str = "", limit: str = "", fix: str = "") -> None:
+    def __init__(self, message: str, *, field: str = "", limit: str = "", fix: str | Fix = "") -> None:
         super().__init__(message)
         self.message = message
         self.field = field
         self.limit = limit
         self.fix = fix
+
+    @property
+    def fix(self) -> str:
+        """What to do about the error, as a plain text."""
+        return str(self.advice)
+
+    @fix.setter
+    def fix(self, fix: str | Fix) -> None:
+        self.advice = fix if isinstance(fix, Fix) else Fix(fix)
+
+    def extend_fix(self, advice: str) -> None:
+        """Add a clause to the fix, and keep its options as data.
+
+        Args:
+            advice: What else the user should know or do.
+        """
+        self.fix = Fix.join("; ", (self.advice, advice))
 
     def after(self, seconds: int) -> Self:
         """Set `retry_after_s`, and return this error.
@@ -63,11 +175,22 @@ class QuorateError(Exception):
             parts.append(f"limit: {self.limit}")
         if self.fix:
             parts.append("fix: " + "; or ".join(dict.fromkeys(filter(None, (quoted_fix, self.fix)))))
-        return "; ".join(" ".join(part.split()) for part in parts)
+        return "; ".join(map(join_lines, parts))
+
+
+def join_lines(text: str) -> str:
+    """Return the text as one line. Spaces within a line stay, because they may belong to the name of a file.
+
+    Args:
+        text: The text.
+    """
+    return " ".join(filter(None, map(str.strip, text.expandtabs(1).splitlines())))
 
 
 def cause_and_fix(line: str) -> tuple[str, str]:
     """Split a line in the format of an error into its cause and its fix. The fix is empty if there is none.
+
+    This is the only decoder of such lines, in which jobs, workers and other nodes report their faults.
 
     Args:
         line: The line, such as `str(error)`.

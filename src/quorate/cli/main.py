@@ -9,14 +9,24 @@ from __future__ import annotations
 
 import errno
 import os
-import re
 import sys
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from quorate.cli.terminal import broken_pipe, render
 from quorate.cli.terminal.foreground import farewell, get_termination_signal
-from quorate.errors import DISK_FULL_CODES, BadTable, DiskFull, QuorateError, UnsentFiles, WorldError
+from quorate.errors import (
+    DISK_FULL_CODES,
+    OPTION_OF_FIELD,
+    BadTable,
+    DiskFull,
+    JobError,
+    NoNetwork,
+    QuorateError,
+    WorldError,
+    join_lines,
+)
 
 if TYPE_CHECKING:
     from quorate.client.local.places import Place
@@ -25,6 +35,8 @@ USAGE = 2
 INTERNAL = 70
 INTERRUPTED = 130
 _GLOBAL_OPTIONS = ("--home", "--as")
+_NO_OPTIONS = ("job", "program", "script", "here", "QUORATE_HOME")
+"""Fields that add nothing to the message of a job's error."""
 
 
 def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> int:
@@ -130,44 +142,74 @@ def _own(given: list[str]) -> list[str]:
 
 
 def ended_with(error: QuorateError, given: list[str]) -> int:
-    """Prints the error; the answer is its exit code."""
+    """Print the error, and return its exit code."""
     from quorate.api.error_codes import exit_code, problem_of
-    from quorate.cli.jobs.error_sentences import for_people
 
-    choices = {}
-    if isinstance(error, BadTable):  # its fix may name a sheet "fuel"
+    problem = problem_of(error)
+    field = error.field
+    if not os.path.lexists(field):  # the field may be the user's file, which keeps its name
+        field = OPTION_OF_FIELD.get(field, field)
+    more: dict[str, object] = {"field": field, "limit": error.limit, "fix": error.advice.for_command_line()}
+    more["detail"] = error.message
+    if isinstance(error, BadTable):
         from quorate.cli.jobs.table_questions import describe_choices
 
-        choices = describe_choices(error)
-    else:
-        _name_options(error)
-    problem = problem_of(error)
-    more = {"field": problem.field, "limit": problem.limit, "fix": problem.fix, "detail": problem.detail}
+        more |= describe_choices(error)
     if error.failed_job:
-        from quorate.cli.jobs.error_sentences import note_price
-
-        choices |= {"job": error.failed_job, "paid_micro": error.paid_micro, "due_micro": error.due_micro}
+        more |= {"job": error.failed_job, "paid_micro": error.paid_micro, "due_micro": error.due_micro}
         if "--json" not in _own(given):
-            note_price(error)
-    return _end(exit_code(error), problem.title, f"error: {for_people(error, given)}", given, **more, **choices)
+            from quorate.client.formatting.run_endings import describe_price
+
+            render.note_field("paid", describe_price(error))
+    return _end(exit_code(error), problem.title, f"error: {_format_error(error, field, given)}", given, **more)
 
 
-def _name_options(error: QuorateError) -> None:
-    """Replaces the fields of a job by the options that set them."""
+def _format_error(error: QuorateError, field: str, given: list[str]) -> str:
+    """Return the line for a person, who needs the field of a job's error only if it is an option or a file."""
+    from quorate.cli.jobs.script_arguments import find_job_command
 
-    from quorate.cli.options.job_options import OPTION_OF_FIELD
+    fix = error.advice.for_command_line()
+    at = find_job_command(given)
+    option = f"--{field.replace('_', '-')}"
+    # If a caller has extended the fix, something has begun that must not run twice, such as a job that goes on.
+    if at is not None and isinstance(error, NoNetwork) and field == "QUORATE_HOME" and len(error.advice.parts) == 1:
+        fix = _advise_here(fix, given[:at], given[at], given[at + 1 :])
+    if isinstance(error, JobError) and field == "job":
+        field = ""
+    elif at is not None and not os.path.lexists(field):
+        if field in _NO_OPTIONS or error.message.startswith(f"{option} "):
+            field = ""
+        elif option in _list_options(given):
+            field = option
+    return str(QuorateError(error.message, field=field, limit=error.limit, fix=fix))
 
-    if isinstance(error, UnsentFiles):  # its fix is the user's own command, which may name fuel.csv
-        return
-    fields = "|".join(rf"(?<!-)\b{name}\b" for name in OPTION_OF_FIELD)
-    error.field = OPTION_OF_FIELD.get(error.field, error.field).removeprefix("--")
-    error.fix = re.sub(fields, lambda found: OPTION_OF_FIELD[found[0]], error.fix)
+
+def _list_options(words: list[str]) -> list[str]:
+    return [word.partition("=")[0] for word in _own(words) if word.startswith("--")]
+
+
+def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> str:
+    """Prefix `fix` with the user's own command plus `--here`, if that command could run without a network."""
+    from quorate.cli.options.job_options import FOR_NETWORKS
+    from quorate.cli.terminal.confirmation import command_of
+
+    typed = _list_options(after)
+    data = (value for option, value in pairwise(after) if option == "--data")
+    names_data_set = "--data" in typed and not all(map(os.path.exists, [*data] or [""]))  # those are kept by a node
+    if names_data_set or (name == "run" and "--here" in typed):
+        return fix
+    refused = {f"--{name.rstrip('_').replace('_', '-')}" for name in FOR_NETWORKS}
+    refused |= {"--key", "--privacy", "--colluders", "--details"}
+    if in_the_way := [option for option in typed if option in refused]:
+        return f"{fix}; quorate run --here needs no network, but does not accept {' or '.join(in_the_way)}"
+    command = command_of([*before, "run", *([] if "--here" in typed else ["--here"]), *after])
+    return f"run it on this machine: {command}; or, for a network: {fix}"
 
 
 def _end(code: int, title: str, said: str, given: list[str], **more: object) -> int:
     """Prints one line on standard error and, with --json, the same as JSON on standard output."""
     broken_pipe.outlive_readers()  # the front of a warm command comes here without `main`
-    line = render.printable(" ".join(f"quorate: {said}".split()))  # it may quote a stranger's file
+    line = render.printable(join_lines(f"quorate: {said}"))  # it may quote a stranger's file
     if "--json" in _own(given):
         told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}
         render.say_json({"error": {"title": title, "exit_code": code, **told}})

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from quorate.errors import ContradictoryOptions, MalformedBytes
+from quorate.errors import ContradictoryOptions, Fix, MalformedBytes, Options
 from quorate.execute.engine import Batch, BlockSource, Execution, Limits, Module, Task
 from quorate.model.codec import decode
 from quorate.model.job import JobCore
@@ -183,7 +183,7 @@ class ProgramKind:
                 f"the job requests {resources.storage_bytes} bytes of storage, which is too little",
                 field="storage_bytes",
                 limit=f"at least {stored_bytes}, the maximum size of program, input and output together",
-                fix="request more storage, or lower output_bytes",
+                fix=Fix("request more storage, or lower ", Options("output_bytes")),
             )
 
     def require_data_use(self, program: Program, *, private: bool) -> None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import os
-import shlex
 from collections.abc import Sequence
+
+from quorate.errors import quote_word
 
 
 def file_size(count: int) -> str:
@@ -36,18 +36,4 @@ def some(names: Sequence[str], most: int = 5) -> str:
 
 def quote_words(words: Sequence[str]) -> str:
     """Return the words as they are typed in a shell."""
-    return " ".join(map(_quoted, words))
-
-
-def _quoted(word: str) -> str:
-    """Quote a word for a shell.
-
-    An error is one printable line with single spaces, so a word with other white space needs escapes.
-    """
-    if word == printable(" ".join(word.split())):
-        return shlex.quote(word)
-    return (
-        "$'"
-        + "".join(chr(byte) if chr(byte).isalnum() and byte < 128 else f"\\x{byte:02x}" for byte in os.fsencode(word))
-        + "'"
-    )
+    return " ".join(map(quote_word, words))

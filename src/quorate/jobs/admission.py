@@ -11,7 +11,7 @@ from functools import lru_cache
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import value_digest
-from quorate.errors import AboveCap, ConsumerTooSmall, ContradictoryOptions, InvalidField, PolicyRefused
+from quorate.errors import AboveCap, ConsumerTooSmall, ContradictoryOptions, Fix, InvalidField, Options, PolicyRefused
 from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import require_returnable_output
 from quorate.jobs.preemption import require_preemptible_options
@@ -119,7 +119,7 @@ def _check_limits(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     most_bytes = LIMITS_MAX.memory_bytes
     if asked_bytes > most_bytes and not kind_of(job.core.program).allows_large(job.core.program):
         limit = f"{most_bytes // MIB} MiB, the maximum for this kind of program"
-        fix = "lower --memory-mib (memory_bytes), or pass --runtime native, with which a script can have more"
+        fix = Fix("lower ", Options("memory_bytes"), ", or pass --runtime native, with which a script can have more")
         raise AboveCap(
             f"the job requests {-(-asked_bytes // MIB)} MiB of memory, which is more than this kind of program may use",
             field="memory_bytes",
@@ -142,7 +142,7 @@ def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
                 f"the job requests {name} {getattr(core.limits, name)}, which is more than its WebAssembly tier allows",
                 field=name,
                 limit=f"{limit} in tier {core.program.wasm_tier}",
-                fix=f"lower {name}, or choose a larger WebAssembly tier",
+                fix=Fix("lower ", Options(name), ", or choose a larger WebAssembly tier"),
             )
     kind = kind_of(core.program)
     kind.admit(core)
@@ -164,11 +164,9 @@ def _check_proving_options(job: Job) -> None:
     core = job.core
     is_proved = method_of(core.proof).is_proved
     if bool(core.timeouts.prove_ms) != is_proved:
-        fix = (
-            "set prove_ms to at least 1 ms (--prove-seconds)"
-            if is_proved
-            else "omit --prove-seconds (prove_ms), or pass --proof stark"
-        )
+        fix = Fix("omit ", Options("prove_ms"), ", or pass ", Options(proof="stark"))
+        if is_proved:
+            fix = Fix("set ", Options("prove_ms"), " to at least 1 ms")
         message = f"a proving timeout of {core.timeouts.prove_ms} ms does not fit the proof method {core.proof.method}"
         raise ContradictoryOptions(message, field="prove_ms", fix=fix)
     if is_proved:

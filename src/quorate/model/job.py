@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from quorate.errors import InvalidField
+from quorate.errors import Fix, InvalidField, Options
 from quorate.model.buying import Buy
 from quorate.model.codec import Part, Value
 from quorate.model.contract_call import ContractCall
@@ -68,7 +68,7 @@ class JobLimits(Part, frozen=True):
                     f"a job's limit cannot be {getattr(self, name)}",
                     field=name,
                     limit="at least 1",
-                    fix=f"set {name} to a positive number",
+                    fix=Fix("set ", Options(name), " to a positive number"),
                 )
 
 
@@ -84,16 +84,16 @@ def array_fuel(limits: JobLimits, elements: int) -> Fuel:
 
 def require_bounded_sums(limits: JobLimits, elements: int) -> None:
     """Raises InvalidField if the elements together could use more than an array may use."""
-    for name, total, most in (
-        ("fuel", array_fuel(limits, elements), ARRAY_FUEL_MAX),
-        ("output_bytes", elements * limits.output_bytes, ARRAY_OUTPUT_BYTES_MAX),
+    for name, unit, total, most in (
+        ("fuel", "units", array_fuel(limits, elements), ARRAY_FUEL_MAX),
+        ("output_bytes", "bytes", elements * limits.output_bytes, ARRAY_OUTPUT_BYTES_MAX),
     ):
         if total > most:
             raise InvalidField(
                 f"the limit adds up to {total} for {elements} elements, which is too much for one job",
                 field=name,
                 limit=f"{most} in all",
-                fix=f"lower {name} to {most // elements} or submit fewer elements",
+                fix=Fix("lower ", Options(name), f" to {most // elements} {unit} or submit fewer elements"),
             )
 
 

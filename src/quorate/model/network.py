@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from quorate.errors import AboveCap, InvalidField, TooLarge
+from quorate.errors import AboveCap, Fix, InvalidField, Options, TooLarge
 from quorate.model.codec import Part, Value, decode, entry_in
 from quorate.model.contract import GenesisContract
 from quorate.model.dataset import DATA_BYTES_MAX
@@ -198,10 +198,10 @@ def check_caps(job: Job, genesis: Genesis) -> None:
     for name, (value, cap) in asked.items():
         if value > cap:
             limit = f"{_with_unit(name, cap)}, the cap of this network"
-            fix = f"lower {name}"
+            others = ""
             if value <= getattr(NEW_NETWORK_LIMITS, name, 0):
-                fix += ", run a script with --here, or create a new network; the caps of an existing one never change"
-            raise AboveCap(_with_unit(name, value), field=name, limit=limit, fix=fix)
+                others = ", run a script with --here, or create a new network; the caps of an existing one never change"
+            raise AboveCap(_with_unit(name, value), field=name, limit=limit, fix=Fix("lower ", Options(name), others))
     for name, size, cap in (
         ("program", core.program.size_bytes, caps.program_bytes),
         ("input", job.input_bytes, caps.input_bytes),

@@ -513,9 +513,7 @@ def _add_evidence(
             add_evidence(path, report.bundle, layout.RECEIPTS, again.receipt_file)
         except errors.QuorateError as fault:
             fault.message = f"the providers got the same bytes, but their receipt was not added: {fault.message}"
-            fault.fix = f"{fault.fix}; run quorate receipt {again.job[:12]} --bundle FILE to save the paid run".lstrip(
-                "; "
-            )
+            fault.extend_fix(f"run quorate receipt {again.job[:12]} --bundle FILE to save the paid run")
             raise
         if published.run.recipe.large_inputs:
             progress("note", ImportantNote(DISCLOSED_KEY))

@@ -327,7 +327,7 @@ class DataTable(Mapping[str, Column]):
             unclear = [*totals.doubtful, *totals.trailing, *totals.nested]
             if self._is_numeric(use) and self._gaps(use)[unclear].all():
                 self._column(use.title, rows)  # raises, and its option suffices
-            doubt.fix += f"; {use.title} also has missing values, so add --missing drop"
+            doubt.extend_fix(f"{use.title} also has missing values, so add --missing drop")
         raise doubt
 
     def _gaps(self, use: _Use) -> Any:

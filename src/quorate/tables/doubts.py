@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from quorate.errors import BadTable
+from quorate.errors import BadTable, Fix, Options
 
 QUESTION_LETTERS_MAX = 700
 """Ten lines of 80 letters, less what the command line and the callers add."""
@@ -20,17 +19,9 @@ class Choice(NamedTuple):
     meaning: str
     """What the options do, as a phrase that can follow "to", such as `count every row`."""
 
-    @property
-    def flags(self) -> str:
-        """The options as they are typed in a shell."""
-        return " ".join(f"--{name.replace('_', '-')} {shlex.quote(value)}" for name, value in self.options.items())
-
-    @property
-    def spellings(self) -> str:
-        """The options as keywords in Python, and in brackets as flags. The command line shows only the flags."""
-        values = {name: int(value) if name == "header_row" else value for name, value in self.options.items()}
-        keywords = ", ".join(f"{name}={value!r}" for name, value in values.items())
-        return keywords.replace("  ", r" \x20") + f" ({self.flags})"  # an error's line has only single spaces
+    def as_options(self) -> Options:
+        """Return the options for a fix."""
+        return Options(**{name: int(value) if name == "header_row" else value for name, value in self.options.items()})
 
 
 class UnclearTable(BadTable):
@@ -45,15 +36,16 @@ class UnclearTable(BadTable):
         self.choices = tuple(choices)
         rest = "--json to list all options (`choices` in Python)"
         room = QUESTION_LETTERS_MAX - len(self.message) - len(self.field) - len(rest) - len(repair)
-        offers = []
+        offers: list[Fix | str] = []
         for choice in choices:
-            length = len(f", or {choice.flags} to {choice.meaning}")
-            if length <= room and len(choice.flags) <= FLAGS_LETTERS_MAX:
-                offers.append(f"{choice.spellings} to {choice.meaning}")
+            flags = choice.as_options().for_command_line()
+            length = len(f", or {flags} to {choice.meaning}")
+            if length <= room and len(flags) <= FLAGS_LETTERS_MAX:
+                offers.append(Fix(choice.as_options(), f" to {choice.meaning}"))
                 room -= length
-        self.fix = "pass " + ", or ".join(offers if len(offers) == len(choices) else [*offers, rest])
-        if repair:
-            self.fix = f"{repair}, or {self.fix}" if choices else repair
+        if len(offers) < len(choices):
+            offers.append(rest)
+        self.fix = Fix.join(", or ", (repair, Fix("pass ", Fix.join(", or ", offers)) if offers else ""))
 
 
 def _shorten(text: str, letters: int) -> str:

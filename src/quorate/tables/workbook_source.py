@@ -17,7 +17,7 @@ from typing import IO, Any
 
 import numpy as np
 
-from quorate.errors import BadTable, MissingExtra, TooLarge
+from quorate.errors import BadTable, Fix, MissingExtra, TooLarge
 from quorate.model.units import MIB
 from quorate.tables.csv_source import CsvSource
 from quorate.tables.doubts import Choice, UnclearTable
@@ -56,7 +56,7 @@ class WorkbookSource(CsvSource):
         try:
             super().__init__(text, name, replace(options, separator="\t", quotes="enclose"))
         except BadTable as fault:
-            fault.fix += self.elsewhere
+            fault.fix = Fix(fault.advice, self.elsewhere)
             raise
         self.form = f"sheet {sheet!r} ({sheets.index(sheet) + 1} of {len(sheets)}), {self._header_words}"
         if not facts:

@@ -56,7 +56,7 @@ def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = P
         except errors.TooFewCredits as lack:
             money = f"none yet, because your node has too few: {lack.fix}"
         except errors.QuorateError as fault:
-            fault.fix = f"{fault.fix}; the keys were created, so afterwards run quorate key fund {name}".lstrip("; ")
+            fault.extend_fix(f"the keys were created, so afterwards run quorate key fund {name}")
             raise
     if output.json:
         render.say_json({"name": name, "did": view.did, "user": view.user, "credits_micro": paid_micro, "note": LINKS})

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.builder import Builder
 from quorate.errors import InvalidField, UserError
@@ -38,7 +36,6 @@ def give_way_to_buy(builder: Builder, options: JobOptions) -> None:
         )
     except UserError as fault:
         fault.field = OPTION_OF_TERM.get(fault.field, fault.field)
-        fault.fix = re.sub("^buy ", "--buy ", fault.fix)
         raise
 
 

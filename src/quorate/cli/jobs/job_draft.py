@@ -381,7 +381,6 @@ def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) 
         proof = choose_proof(options.proof, replicas, options.threshold or 0, options.one_in)
     except UserError as fault:
         fault.field = fault.field.replace("_", "-")
-        fault.fix = re.sub(" (proof|replication) ", r" --\1 ", fault.fix)
         raise
     builder.replication(options.replication or proof.replicas)
     builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)

@@ -73,7 +73,7 @@ async def follow(
             return await client.status(job)  # The stream of changes does not say what is due.
         return view
     except NoNetwork as error:
-        error.fix = f"{error.fix}; the job keeps running: quorate status {render.short(job)}"
+        error.extend_fix(f"the job keeps running: quorate status {render.short(job)}")
         raise
     finally:
         for task in beside:

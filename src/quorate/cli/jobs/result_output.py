@@ -18,9 +18,8 @@ from quorate.api.error_codes import exit_code
 from quorate.cli import products
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.bytecode_output import shown_call
-from quorate.cli.jobs.error_sentences import note_price, sentence_of
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.terminal import render
+from quorate.cli.terminal import confirmation, render
 from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.formatting.run_endings import bad_end, out_of_stack, stopped, with_price
 from quorate.client.models.results import ModelResult
@@ -209,8 +208,9 @@ def ended(
         return own or exit_code(error)
     if not own:
         raise error
-    note_price(error)
-    render.note(render.printable(f"quorate: error: {sentence_of(error)}"))
+    from quorate.cli.main import ended_with
+
+    ended_with(error, confirmation.typed)
     return own
 
 

@@ -88,11 +88,10 @@ def divided(given: list[str]) -> list[str]:
 
     Command lines for other kinds of program are unchanged. Raise WrongUsage if it is unclear who gets an argument.
     """
-    at = 0
-    while at < len(given) and given[at].partition("=")[0] in ("--home", "--as", "compute"):
-        at += 2 if given[at] in ("--home", "--as") else 1
-    if at >= len(given) or (subcommand := given[at]) not in TAKE_PROGRAMS:
+    at = find_job_command(given)
+    if at is None:
         return given
+    subcommand = given[at]
     known = _options_of(subcommand)
     if not re.search("--privacy[= ]shares", " ".join(given)):
         known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
@@ -272,3 +271,11 @@ def _declared(program: str) -> DeclaredOptions | None:
 
 def _words(items: Sequence[Phrase]) -> list[str]:
     return [word for item in items for word in item.words]
+
+
+def find_job_command(given: Sequence[str]) -> int | None:
+    """Return the index of `run`, `submit` or `quote` in the arguments, or None for any other command."""
+    at = 0
+    while at < len(given) and given[at].partition("=")[0] in ("--home", "--as", "compute"):
+        at += 2 if given[at] in ("--home", "--as") else 1
+    return at if at < len(given) and given[at] in TAKE_PROGRAMS else None

@@ -52,20 +52,6 @@ FOR_NETWORKS = (
     *FOR_BUYING,
 )
 """These ask something of a network, so `--here` refuses them."""
-OPTION_OF_FIELD = {
-    "memory_bytes": "--memory-mib",
-    "run_ms": "--run-seconds",
-    "output_bytes": "--output-kib",
-    "storage_bytes": "--storage-mib",
-    "bandwidth_bytes_per_s": "--bandwidth-kib",
-    "fuel": "--fuel",
-    "replicas": "--replication",
-    "match_ms": "--match-seconds",
-    "transfer_ms": "--transfer-seconds",
-    "verify_ms": "--verify-seconds",
-    "prove_ms": "--prove-seconds",
-}
-"""The option for each field of a job."""
 
 
 @Parameter(name="*")

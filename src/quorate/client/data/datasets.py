@@ -125,7 +125,7 @@ class DataSets:
         try:
             sent = await self._send(source, keys.data, is_new, progress)
         except NoNetwork as fault:
-            fault.fix += f"; the same command{' without --fresh' if fresh else ''} then continues the upload"
+            fault.extend_fix(f"the same command{' without --fresh' if fresh else ''} then continues the upload")
             raise
         await asyncio.to_thread(source.require_unchanged)  # a part that was sent already may have changed since
         self._keyring.touch_data(name)

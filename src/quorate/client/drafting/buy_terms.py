@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TypedDict, cast
 
-from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.errors import ContradictoryOptions, Fix, InvalidField, Options
 from quorate.model.buying import ANSWER_MS, BATCH_JOBS_MAX, MACHINES_MAX, NOW, WAYS, Buy, Way
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, MicroCredits, Millis
 
@@ -58,8 +58,8 @@ def is_of_one(buy: Buy | None) -> bool:
 
 def _checked(way: str, name: str, amount: object) -> int:
     if name not in WAYS[way].terms:
-        ways = " or ".join(other for other, traits in WAYS.items() if name in traits.terms)
-        fix = f"buy {ways} accepts it; use that, or omit this option" if ways else "omit this option"
+        ways = [Options(buy=other) for other, traits in WAYS.items() if name in traits.terms]
+        fix = Fix(Fix.join(" or ", ways), " accepts it; use that, or " if ways else "", "omit this option")
         raise ContradictoryOptions(
             f"this option cannot be used with buy {way}, the chosen way to pay for the job", field=name, fix=fix
         )

@@ -12,7 +12,7 @@ from functools import lru_cache
 from importlib import import_module
 from typing import get_args
 
-from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.errors import ContradictoryOptions, Fix, InvalidField, Options
 from quorate.model.demands import ONE_IN_MAX, Proof, ProofMethod
 from quorate.model.units import COHORT_MAX
 from quorate.verify.method import Method, ProofOption
@@ -59,7 +59,7 @@ def choose_proof(
     require_options(name, {"threshold": bool(threshold), "one_in": one_in is not None})
     usual = METHODS[name].replicas
     if replicas is None and usual == 1 and "replication" in METHODS[name].options:
-        fix = "add replication 3, or choose proof trust"
+        fix = Fix("add ", Options(replication=3), ", or choose ", Options(proof="trust"))
         raise ContradictoryOptions(
             f"proof {name} needs several providers, because nobody would check a single one", field="proof", fix=fix
         )
@@ -100,7 +100,7 @@ def _require_between(option: ProofOption, number: int, most: int) -> None:
         )
 
 
-def _format_option_fix(option: ProofOption) -> str:
+def _format_option_fix(option: ProofOption) -> Fix:
     """Return the advice to omit an option of a proof method, or to choose one of the methods that accept it."""
-    names = [name for name, method in METHODS.items() if option in method.options]
-    return f"omit {option}, or choose proof {' or '.join(names)}"
+    proofs = [Options(proof=name) for name, method in METHODS.items() if option in method.options]
+    return Fix("omit ", Options(option), ", or choose ", Fix.join(" or ", proofs))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.errors import ContradictoryOptions, NotProvable
+from quorate.errors import ContradictoryOptions, Fix, NotProvable, Options
 from quorate.model.job import JobCore
 from quorate.model.program import BYTECODE
 from quorate.model.sentence_wording import SHOWN, Wording
@@ -58,7 +58,12 @@ class Stark(Method):
         if core.limits.fuel > CYCLES_MAX:
             message = f"the job allows {core.limits.fuel:,} cycles, which is more than a proof can cover"
             limit = f"{CYCLES_MAX:,}"
-            raise NotProvable(message, field="fuel", limit=limit, fix="lower the fuel, or choose --proof quorum")
+            raise NotProvable(
+                message,
+                field="fuel",
+                limit=limit,
+                fix=Fix("lower ", Options("fuel"), ", or choose ", Options(proof="quorum")),
+            )
 
     def odds(self, pool: int, colluders: int, rounds: int) -> Odds:
         """Return the odds of a wrong result and of no result for a job with a STARK proof, in parts per 10^9.

@@ -174,9 +174,7 @@ def new(name: str, /, *, terms: TermOptions, fund: int = 0, output: OutputOption
             try:
                 await covers.fund_cover(client, contract, fund)
             except errors.QuorateError as fault:
-                fault.fix = f"{fault.fix}; the cover was created, so then run quorate cover fund {name} {fund}".lstrip(
-                    "; "
-                )
+                fault.extend_fix(f"the cover was created, so then run quorate cover fund {name} {fund}")
                 raise
         return await _shown(client, name, contract, output)
 

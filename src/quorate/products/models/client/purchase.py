@@ -130,7 +130,7 @@ class Purchase:
         except errors.QuorateError as error:
             if self._done and error.field != "key":
                 kept = f"{self._done} of {count} chunks are done; repeat the command with --key {self.key} to keep them"
-                error.fix = "; ".join(filter(None, (error.fix, kept)))
+                error.extend_fix(kept)
             raise
         finally:
             for task in running:
