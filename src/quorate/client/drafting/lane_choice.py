@@ -22,6 +22,7 @@ from quorate.environments.version_options import UnmetPin
 from quorate.errors import (
     BadScript,
     ContradictoryOptions,
+    Fix,
     MissingPackage,
     QuorateError,
     UserError,
@@ -122,8 +123,8 @@ class LaneChoice:
             await _pack(self._lanes.webassembly)
         except UnmetPin as fault:
             what = f"{fault.message}; natively, {self._lanes.native_loss}"
-            other = fault.way_out if isinstance(fault, OtherPython) else f"stay in WebAssembly with {NEAREST}"
-            raise UnmetPin(what, field=fault.field, fix=f"choose --runtime native, or {other}") from None
+            other = fault.way_out if isinstance(fault, OtherPython) else Fix("stay in WebAssembly with ", NEAREST)
+            raise UnmetPin(what, field=fault.field, fix=Fix("choose --runtime native, or ", other)) from None
         except (UserError, WorldError):
             return  # WebAssembly cannot run it for another reason, so there is no choice to make
 
@@ -337,5 +338,5 @@ def _needs_native(fault: QuorateError, native: Packing, why_not: str) -> Quorate
     if isinstance(fault, MissingPackage) and compiled:
         what = f"{next((name for name in native.named if name in compiled), compiled[0])} is compiled"
     return type(fault)(
-        f"{what}; the script needs the runtime native, but {why}", field=fault.field, fix=fix or fault.fix
+        f"{what}; the script needs the runtime native, but {why}", field=fault.field, fix=fix or fault.advice
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -18,7 +18,7 @@ from quorate.client.functions.options import FunctionOptions
 from quorate.client.local.local_run import in_lane_here
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.results.array_elements import packed, with_workspace
-from quorate.errors import AboveCap, UnsentFiles, UserError
+from quorate.errors import AboveCap, UnsentFiles
 from quorate.execute.runtimes.published import for_chunks
 from quorate.execute.starter_packing import STARTER
 from quorate.guest.chunks import pack_chunk
@@ -75,16 +75,6 @@ def fits_one_job(sources: bytes, calls: Sequence[bytes]) -> bool:
     return len(sources) + sum(map(len, calls)) + CALL_HEADER_BYTES * len(calls) <= INPUT_BYTES_MAX
 
 
-@contextlib.contextmanager
-def _in_python_words() -> Iterator[None]:
-    """The errors about packages name the option of the command line, which a function does not have."""
-    try:
-        yield
-    except UserError as fault:
-        fault.fix = fault.fix.replace("--nearest-versions", "nearest_versions=True")
-        raise
-
-
 class CallDrafts:
     """Once `is_native` is set, all drafts have that lane: offers change, and the lanes differ in their numbers."""
 
@@ -92,13 +82,11 @@ class CallDrafts:
         self.options = options
         self.is_native: bool | None = None
         self._name = f"{calls.name}()"
-        with _in_python_words():
-            self._builder = calls.builder_of(searched_calls([calls.inputs[place] for place in places]), options)
+        self._builder = calls.builder_of(searched_calls([calls.inputs[place] for place in places]), options)
 
     def sources(self) -> bytes:
         """Code and files, before a lane is chosen."""
-        with _in_python_words():
-            return self._builder.with_empty_inputs(1).build().input
+        return self._builder.with_empty_inputs(1).build().input
 
     def require_same_files(self, earlier: CallDrafts) -> None:
         """Further files are allowed, and the starter or its settings change with them."""
@@ -126,14 +114,13 @@ class CallDrafts:
 
     def _fitted(self, compute: Quorate | None, elements: int, limits: AskedLimits, budget: int | None) -> EmptyDraft:
         builder = self._builder.with_empty_inputs(elements).everyday(limits)
-        with _in_python_words():
-            draft = replace((builder if budget is None else builder.budget(budget)).build(), name=self._name)
-            if self.is_native is not None and (lanes := open_lanes(draft)):
-                lane = lanes.native if self.is_native else lanes.webassembly
-                draft = packed_draft(draft, lane.pack(), is_chosen=True)
-            if compute:
-                return EmptyDraft(*compute.fit(draft), 0)
-            return EmptyDraft(with_machine_limits(in_lane_here(draft)), None, 0)
+        draft = replace((builder if budget is None else builder.budget(budget)).build(), name=self._name)
+        if self.is_native is not None and (lanes := open_lanes(draft)):
+            lane = lanes.native if self.is_native else lanes.webassembly
+            draft = packed_draft(draft, lane.pack(), is_chosen=True)
+        if compute:
+            return EmptyDraft(*compute.fit(draft), 0)
+        return EmptyDraft(with_machine_limits(in_lane_here(draft)), None, 0)
 
     def filled(self, empty: EmptyDraft, calls: Sequence[bytes]) -> Draft:
         """Calls are dealt to the chunks in turn, because neighbours often take about equally long."""

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from quorate.client.results.array_elements import Element, elements_of
 from quorate.client.results.result import FetchBlob, read_array, read_array_log, read_log, read_output
 from quorate.client.results.result_diff import LikelyCause, RunDifference, byte_differences, run_differences
-from quorate.errors import NoNetwork, QuorateError
+from quorate.errors import Fix, NoNetwork, Options, QuorateError
 from quorate.execute.kinds import kind_of
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.chunks import ENDS
@@ -24,24 +24,16 @@ from quorate.privacy.tier import JobKeys
 from quorate.verify.split_votes import list_split_voters
 
 AGAIN = "run it again"
-CURES: dict[LikelyCause, str] = {
+CURES: dict[LikelyCause, str | Fix] = {
     "order": "sort before writing",
     "digits": "round before writing",
     "time": "keep times out of files, output and log",
     "address": "write the object's value instead",
     "binary": "sort its rows and round its numbers before writing",
-    "memory": "increase --memory-mib",
-    "fuel": "increase --hours",
+    "memory": Fix("increase ", Options("memory_mib")),
+    "fuel": Fix("increase ", Options("hours")),
     "unknown": "keep threads, clocks and unseeded random numbers out of the result",
 }
-KEYWORDS = {
-    "--cores 1": "cores=1",
-    "--same-processor": "same_processor=True",
-    "--memory-mib": "memory_mib=",
-    "--hours": "hours=",
-    "before writing": "first",
-}
-"""How a fix reads for `@quorate.job`."""
 
 
 class _VotedRuns(NamedTuple):
@@ -76,11 +68,10 @@ async def cause_and_fix(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
     one, other = opened.values()
     if (found := next(_differences(one, other), None)) is None:
         return "the results are equal, but one provider claimed something else about its run", AGAIN
-    fix = ", or ".join(_fixes(found.cause, core))
+    fix = Fix.join(", or ", _fixes(found.cause, core))
     if any(run.files.keys() & {RETURNED, RAISED, ENDS} for run in one.elements + other.elements):
-        for option, keyword in KEYWORDS.items():
-            fix = fix.replace(option, keyword)
-    return found.said, fix
+        return found.said, str(fix)  # the job is a call of a Python function
+    return found.said, fix.for_command_line()
 
 
 def _outcome(job: JobId, voter: Opening) -> Outcome:
@@ -112,13 +103,13 @@ def _differences(one: _VotedRuns, other: _VotedRuns) -> Iterator[RunDifference]:
             yield found._replace(said=where + found.said)
 
 
-def _fixes(cause: LikelyCause, core: JobCore) -> Iterator[str]:
+def _fixes(cause: LikelyCause, core: JobCore) -> Iterator[str | Options | Fix]:
     """Yield the fixes for a cause, without options that the job has already or cannot have."""
     yield CURES[cause]
     if cause in ("order", "digits", "binary", "unknown") and core.resources.cpu_cores > 1:
-        yield "--cores 1"
+        yield Options(cores=1)
     if cause in ("digits", "binary", "unknown") and kind_of(core.program).has_wheels:
         from quorate.execute.native.editions import MAKERS
 
         if not core.program.entry.endswith(MAKERS):
-            yield "--same-processor"
+            yield Options(same_processor=True)

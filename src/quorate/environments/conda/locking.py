@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 from msgspec.structs import replace
@@ -28,8 +27,9 @@ from quorate.environments.conda.requirement import (
 )
 from quorate.environments.conda.stored_answers import answer_question
 from quorate.environments.conda.summary import describe_interpreter, format_day, suggest_date
+from quorate.environments.projects.project_files import NEAREST
 from quorate.environments.version_options import UnmetPin, VersionOptions
-from quorate.errors import UserError
+from quorate.errors import Fix, Options, UserError
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
 from quorate.model.environment_lock import C_COMPILER
@@ -196,9 +196,11 @@ class _CondaJob:
         source = environment.path.name
         if others := some([name[:40] for name in environment.channels if name not in (CONDA_FORGE, ANACONDA)]):
             if not self._options.nearest:
-                fix = "add --nearest-versions to take the same packages from conda-forge"
+                fix = Fix("add ", NEAREST, " to take the same packages from conda-forge")
                 if (for_pip := environment.path.with_name("requirements.txt")).is_file():
-                    fix = f"use the list for pip with --packages-from {shlex.quote(os.path.relpath(for_pip))}, or {fix}"
+                    fix = Fix(
+                        "use the list for pip with ", Options(packages_from=os.path.relpath(for_pip)), ", or ", fix
+                    )
                 raise UnmetPin(
                     f"a job cannot use the channel {others}, only conda-forge, as a source of conda packages",
                     field=source,

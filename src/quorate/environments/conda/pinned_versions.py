@@ -10,8 +10,9 @@ from quorate.environments.conda.channel import Build
 from quorate.environments.conda.requirement import PYTHON, R_BASE, UNAVAILABLE_FIX, Requirement
 from quorate.environments.conda.search import OLDEST_R, Search, Wish
 from quorate.environments.conda.system_packages import is_system_package
+from quorate.environments.projects.project_files import NEAREST
 from quorate.environments.version_options import UnmetPin
-from quorate.errors import MissingPackage
+from quorate.errors import Fix, MissingPackage
 from quorate.files.file_formatting import some
 from quorate.model.environment_lock import PYTHON_VERSIONS
 
@@ -114,7 +115,7 @@ class PinnedVersions:
         interpreter = self._pinned_interpreter(one.name)
         target = f" for {self._requirements[interpreter.name].title} {interpreter.minor}" if interpreter else ""
         minors = {build.minor for build in builds}
-        fix = "add --nearest-versions to accept the nearest available versions, or change the pins"
+        fix = Fix("add ", NEAREST, " to accept the nearest available versions, or change the pins")
         if any(build.matches(one.spec if "*" in one.build else one.version_spec) for build in builds):
             what = f"conda-forge has {one.shown}, but no build of it fits the other packages and a job's machine"
         elif one.name == PYTHON and not any(minor in one.version for minor in (*PYTHON_VERSIONS, *minors)):
@@ -128,7 +129,7 @@ class PinnedVersions:
         else:
             what = f"conda-forge has no version of {one.title}{target}"
             if one.need != "required" and not others:
-                fix = "add --nearest-versions to run without it, or remove it from the file"
+                fix = Fix("add ", NEAREST, " to run without it, or remove it from the file")
         if others:
             what += f"; it also lacks {some([other.shown for other in others], 3)}"
         if self._nearest or not any(other.version or other.need == "declared" for other in self._requirements.values()):

@@ -22,8 +22,9 @@ from quorate.environments.conda.requirement import R_BASE, Requirement, r_requir
 from quorate.environments.conda.stored_answers import answer_question
 from quorate.environments.conda.summary import format_day
 from quorate.environments.failed_builds import build_unless_failed, has_failed
+from quorate.environments.projects.project_files import NEAREST
 from quorate.environments.version_options import UnmetPin
-from quorate.errors import MissingPackage, UserError
+from quorate.errors import Fix, MissingPackage, UserError
 from quorate.execute.blocking import run_blocking
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.engine import NativeScripts
@@ -94,7 +95,7 @@ class SourcePackages:
                 self._keep_pinned_boost(found, answer)
             if len(self._found) > BUILDS_MAX:
                 said = "the job needs too many packages that conda-forge lacks"
-                raise MissingPackage(said, field="dependencies", limit=str(BUILDS_MAX), fix="add --nearest-versions")
+                raise MissingPackage(said, field="dependencies", limit=str(BUILDS_MAX), fix=Fix("add ", NEAREST))
             answer = answer_question(self._ask_again(), self._note)
             if (other := self._make_finder(answer)).release != finder.release:  # a dependency needs another R
                 finder = other
@@ -196,11 +197,11 @@ class SourcePackages:
         for name, fault in sorted(self._lacking.items()):
             if (one := self._requirements.get(name)) and one.need == "required":
                 wishes = (self._wishes[each] for each in self._buildable if self._lacking.get(each) is fault)
-                fix = fault.fix
+                fix = fault.advice
                 if not self._question.nearest and any(wish.version and not wish.is_binding for wish in wishes):
-                    fix += "; or add --nearest-versions to take other versions from conda-forge"
+                    fix = Fix(fix, "; or add ", NEAREST, " to take other versions from conda-forge")
                 elif isinstance(fault, BuildFailed) and not (self._day or one.is_exact):
-                    fix += "; or add --as-of commit for the R and the packages of the project's time"
+                    fix = Fix(fix, "; or add --as-of commit for the R and the packages of the project's time")
                 said = f"the R package {one.shown} cannot be had: {fault.message}"
                 raise UnmetPin(said, field=one.source or "dependencies", fix=fix)
 

@@ -12,6 +12,7 @@ from quorate.environments.projects.project_files import COMMAND, NEAREST, Projec
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.projects.uv_settings import is_public_index
 from quorate.environments.version_options import UnmetPin
+from quorate.errors import Fix
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import ImportantNote
@@ -75,7 +76,9 @@ class PinChecks:
         elif able:
             raise OtherPython(found[0], best.name)
         else:
-            raise UnmetPin(found[0], field="dependencies", fix=f"use the runtime native, or accept that with {NEAREST}")
+            raise UnmetPin(
+                found[0], field="dependencies", fix=Fix("use the runtime native, or accept that with ", NEAREST)
+            )
         return [best]
 
     def _prefer_recorded(self, runtimes: list[PublishedRuntime], note: Callable[[str], None]) -> list[PublishedRuntime]:

@@ -28,7 +28,7 @@ from quorate.environments.pure.package import allows, name_of
 from quorate.environments.version_options import UnmetPin
 from quorate.environments.wheels.catalog import BEST_MATCH
 from quorate.environments.wheels.uv import root_python
-from quorate.errors import InvalidField, MissingPackage
+from quorate.errors import Fix, InvalidField, MissingPackage
 
 _JOB = {
     "implementation_name": "cpython",
@@ -207,7 +207,7 @@ class DeclaredPackages:
     def _read_project(self, project: Project) -> None:
         if project.lost_bounds and not self.nearest:
             path, reason = project.lost_bounds[0]
-            fix = f"correct that file, or ignore what cannot be read with {NEAREST}"
+            fix = Fix("correct that file, or ignore what cannot be read with ", NEAREST)
             raise UnmetPin(
                 "the file may limit versions, but cannot be read in full, so the job could get the wrong packages: "
                 f"{reason}",
@@ -325,15 +325,15 @@ class DeclaredPackages:
         except InvalidRequirement:
             what = f"{line.partition('@')[0][:60]!r} is not a requirement"
             if seems_to_limit(line) and not self.nearest:
-                fix = f"correct that line, or ignore it with {NEAREST}"
-                fix = "write == in place of =" if re.fullmatch(r"[\w.-]+ *= *\d[\w.*+]*", line) else fix
+                fix = Fix("correct that line, or ignore it with ", NEAREST)
+                fix = Fix("write == in place of =") if re.fullmatch(r"[\w.-]+ *= *\d[\w.*+]*", line) else fix
                 raise UnmetPin(what, field=place, fix=fix) from None
             self.warnings.append(f"{place}: {what}, and limits no version")
             return False
         if _CONDA_BUILD.fullmatch(need.url or "") and not os.path.exists(str(need.url).removeprefix("file://")):
             what = f"the file lists the directory in which conda built {need.name}, and no version"
             if not self.nearest:
-                raise UnmetPin(what, field=place, fix=f"write it with `pip list --format=freeze`, or add {NEAREST}")
+                raise UnmetPin(what, field=place, fix=Fix("write it with `pip list --format=freeze`, or add ", NEAREST))
             self.warnings.append(f"{place}: lines that list conda's build directories limit no version")
             need = Requirement(need.name)
         if counts := self.holds(need.marker):

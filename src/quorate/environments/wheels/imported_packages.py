@@ -28,7 +28,7 @@ from quorate.environments.pure.installed import files_below, installed, owners_o
 from quorate.environments.pure.package import Package, described, name_of
 from quorate.environments.version_options import UnmetPin
 from quorate.environments.wheels.declared_packages import DeclaredPackages
-from quorate.errors import MissingPackage
+from quorate.errors import Fix, MissingPackage
 from quorate.model.units import MIB
 
 CARRIED_BYTES_MAX = 8 * MIB
@@ -160,7 +160,7 @@ class WantedPackages:
             if is_optional or is_own_folder or declared.nearest:
                 self.warnings.append(f"{name} is not installed in the job: it has only the modules that a step imports")
             else:
-                fix = f"{fault.fix}; or leave it out with {NEAREST}"
+                fix = Fix(fault.advice, "; or leave it out with ", NEAREST)
                 raise UnmetPin(fault.message, field=declared.places.get(name, "dependencies"), fix=fix) from None
 
     def add_mentioned(self, code: str) -> None:

@@ -47,7 +47,7 @@ from quorate.environments.wheels.uv import (
     minor_of,
     root_python,
 )
-from quorate.errors import MissingPackage
+from quorate.errors import Fix, MissingPackage
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
 
@@ -296,17 +296,18 @@ class Locking:
     def _unmet(self, name: str, releases: list[Release]) -> UnmetPin:
         declared = self._declared
         asked = f"{name}{declared.limits(name)}"
-        fix = f"accept the nearest version that can run with {NEAREST}"
+        fix = Fix("accept the nearest version that can run with ", NEAREST)
         if not releases:
             what = f"the package index has no {asked}"
         elif fault := self._build_faults.get(name):
-            what, fix = fault.message, f"{fault.fix}; or {fix}"
+            what = fault.message
+            fix = Fix(fault.advice, "; or ", fix)
         elif name in declared.hashes and self._files.has_wheel_without_hash(releases[0]):
             what = f"the file has no hash for the wheel of {asked} for {self._platform}"
-            fix = f"lock the project again for that platform, or accept the index's hash with {NEAREST}"
+            fix = Fix("lock the project again for that platform, or accept the index's hash with ", NEAREST)
         elif self._tried.get(name) and name in declared.hashes:
             what = f"{asked} has no wheel for {self._platform}, and a job cannot build the file that its hash names"
-            fix = f"accept the build of conda-forge, or else the nearest version, with {NEAREST}"
+            fix = Fix("accept the build of conda-forge, or else the nearest version, with ", NEAREST)
         elif self._tried.get(name):
             what = (
                 f"{asked} has no wheel for {self._platform}, a job cannot build it, and conda-forge has none that fits"
@@ -709,7 +710,7 @@ class Locking:
             ):
                 what = f"the file has hashes, but none for {lacking}, which the job needs"
                 raise UnmetPin(
-                    what, field=place, fix=f"lock the project again, or accept the index's files with {NEAREST}"
+                    what, field=place, fix=Fix("lock the project again, or accept the index's files with ", NEAREST)
                 )
         if others:
             self.warnings.append(f"{place} has no hashes for {some(others)}, so their hashes are those of the index")

@@ -17,6 +17,7 @@ from quorate.environments.wheels.catalog import Catalog
 from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
 from quorate.environments.wheels.pinned_files import Fit, PinnedFiles
 from quorate.environments.wheels.uv import minor_of, root_python
+from quorate.errors import Fix
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.files.script_source import PYTHON_2_FIX
 from quorate.files.user_notes import VersionNote
@@ -196,10 +197,10 @@ def _require_supported(
     closest = supported[-1 if is_newer else 0]
     if not nearest:
         what = f"the project asks for Python {request.versions}, which a job cannot run"
-        fix = f"try Python {closest} with {NEAREST}"
+        fix = Fix(f"try Python {closest} with ", NEAREST)
         if request.allows(PYTHON_2_VERSION) and closest == PYTHON_VERSIONS[0]:
             what = f"the project asks for Python {request.versions}, in which a job can run only plain scripts"
-            fix = fix if request.place == COMMAND else f"{PYTHON_2_FIX}, or {fix}"
+            fix = fix if request.place == COMMAND else Fix(PYTHON_2_FIX, ", or ", fix)
         raise UnmetPin(what, field=request.place, limit=limit, fix=fix)
     said = f"the job runs on Python {closest}, not on {request.versions} as {request.place} specifies"
     warnings.append(VersionNote(said))

@@ -8,7 +8,7 @@ from quorate.environments.projects.project_files import NEAREST
 from quorate.environments.version_options import UnmetPin
 from quorate.environments.wheels.declared_packages import DeclaredPackages
 from quorate.environments.wheels.uv import minor_of
-from quorate.errors import MissingPackage
+from quorate.errors import Fix, MissingPackage
 
 _BOUNDS = r"[<>=!~][^\s]*[\w*]"
 _NO_WHEEL = re.compile(
@@ -68,7 +68,7 @@ class Refusal:
         if not written:
             return MissingPackage(what, field="dependencies", fix=fix)
         field = declared.places.get(written[0], "dependencies")
-        return UnmetPin(what, field=field, fix=f"{fix}; or accept the nearest that can run with {NEAREST}")
+        return UnmetPin(what, field=field, fix=Fix(fix, "; or accept the nearest that can run with ", NEAREST))
 
     def _describe_missing_wheel(self, name: str, declared: DeclaredPackages) -> str:
         bounds = declared.limits(name) or self.bounds_on(name)

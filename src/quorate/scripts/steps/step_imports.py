@@ -143,7 +143,7 @@ def _add_imports(wanted: WantedPackages, read: ReadScript, most: Reach) -> Itera
             if name in _VERSIONS_OF or not wanted.guess(name):
                 yield read, name, ScriptFault(reach, _missing(name, place, read, wanted))
         except MissingPackage as fault:
-            yield read, name, ScriptFault(reach, type(fault)(fault.message, field=place, fix=fault.fix))
+            yield read, name, ScriptFault(reach, type(fault)(fault.message, field=place, fix=fault.advice))
 
 
 def _on_demand(wanted: WantedPackages, read: ReadScript, modules: Sequence[str]) -> list[str]:

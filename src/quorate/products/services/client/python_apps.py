@@ -212,7 +212,7 @@ def _missing(module: ImportedModule, gathering: AppPackages, runtime: PublishedR
         return module.missing(runtime.name)._replace(reach=Reach.HARMLESS)
     unknown = f"the runtime {runtime.name} has no module {module.name}"
     fault = gathering.fault_of(module.name) or MissingPackage(unknown, fix="list its package in requirements.txt")
-    return ScriptFault(module.reach, MissingPackage(fault.message, field=module.place, fix=fault.fix))
+    return ScriptFault(module.reach, MissingPackage(fault.message, field=module.place, fix=fault.advice))
 
 
 def _trimmed(packages: dict[str, bytes], code: str) -> dict[str, bytes]:

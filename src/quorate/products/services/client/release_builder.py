@@ -18,6 +18,7 @@ from quorate.client.drafting.wasm_programs import outline_of
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import (
     ContradictoryOptions,
+    Fix,
     InvalidField,
     MalformedBytes,
     MalformedModule,
@@ -179,7 +180,7 @@ def pack_in_webassembly(
     except UserError:
         raise fault from None
     if hides_traceback or choice.options.upload_bytes or not choice.is_optional:
-        fault.fix = "; or ".join(filter(None, (fault.fix, f"pass --edition 2, although {choice.reason}")))
+        fault.fix = Fix.join("; or ", (fault.advice, f"pass --edition 2, although {choice.reason}"))
         raise fault
     note(f"edition 3 failed: {fault}")
     note(f"warning: using edition 2 instead, although {choice.reason}; pass --edition 3 to prevent that")

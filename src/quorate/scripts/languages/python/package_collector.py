@@ -164,7 +164,7 @@ class PackageGathering:
             except (UserError, WorldError) as fault:
                 # For these, the usual advice is better.
                 if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
-                    error = MissingPackage(fault.message, field=one.place, limit=fault.limit, fix=fault.fix)
+                    error = MissingPackage(fault.message, field=one.place, limit=fault.limit, fix=fault.advice)
                     refused[one.name] = ScriptFault(one.reach, error)
             if not one.reach:  # the script can do without it, so it must not cost a runtime
                 self.runtimes = runtimes
