@@ -29,6 +29,7 @@ OPTION_OF_FIELD = {
     "prove_ms": "prove-seconds",
 }
 """The fields of a job that the command line sets under another name."""
+_OPTION_OF_KEYWORD = OPTION_OF_FIELD | {"files": "file", "dirs": "dir"}
 
 
 class Options:
@@ -47,7 +48,7 @@ class Options:
         """Return the options as the words of a command."""
         words = []
         for name, value in (dict.fromkeys(self.names, True) | self.values).items():
-            flag = "--" + OPTION_OF_FIELD.get(name, name).replace("_", "-")
+            flag = "--" + _OPTION_OF_KEYWORD.get(name, name).replace("_", "-")
             if value is True:
                 words.append(flag)
                 continue

@@ -14,14 +14,14 @@ from quorate.bundle.reader import Bundle, open_bundle
 from quorate.bundle.signatures import check_signature, did_of_key, sign_again
 from quorate.bundle.verify import check_bundle
 from quorate.bundle.writer import add_evidence, write_bundle
-from quorate.errors import BadBundle, PolicyRefused, WrongKey
+from quorate.errors import BadBundle, Fix, Options, PolicyRefused, WrongKey
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.publishing import decisions, withholding
 from quorate.publishing.citation import CITATION_FILE, read_citation
 from quorate.publishing.decisions import Consent
 from quorate.publishing.derived_outputs import decide, find_private_steps, is_among, list_derived, list_other_names
-from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent, write_options
+from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent
 from quorate.publishing.large_copies import draft_large_folder
 from quorate.publishing.making import MadeBundle
 from quorate.publishing.progress import Progress
@@ -146,7 +146,7 @@ def _require_withheld(public: Sequence[PublicFile], withheld: Sequence[str]) -> 
     tops = [Path(name).expanduser().resolve() for name in withheld]
     for file in public:
         if file.source and file.head.strip(b"\0") and any(map(file.source.resolve().is_relative_to, tops)):
-            fix = f"add {write_options('--withhold', [file.name])}"
+            fix = Fix("add ", Options(withhold=[file.name]))
             raise PolicyRefused(f"the bundle would publish the withheld {file.name}", field="withhold", fix=fix)
 
 

@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.bundle.format import StepFiles
-from quorate.errors import PolicyRefused
+from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import plural, printable, some
 from quorate.model.step_array import ELEMENTS_FOLDER
 from quorate.publishing.decisions import Consent, Select, read_decisions
-from quorate.publishing.disclosure import STDOUT, list_undisclosed, write_options
+from quorate.publishing.disclosure import STDOUT, list_undisclosed
 
 NAMES_MAX = 30
 """With more files than this, the author sees one line for those of a kind."""
@@ -119,9 +119,9 @@ def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -
     if harmless := [name for name in undecided if name not in leaks]:  # a leak has its own error
         shown = harmless[:NAMES_MAX]
         said = f"you have not decided about {some(shown, NAMES_MAX)}, which the run derives from withheld data"
-        private = write_options("--withhold", shown)
-        public = write_options("--disclose", list(group_names(harmless))[:NAMES_MAX])
-        fix = f"answer at a terminal; or to keep private, add {private}; to publish, add {public}"
+        private = Options(withhold=shown)
+        public = Options(disclose=list(group_names(harmless))[:NAMES_MAX])
+        fix = Fix("answer at a terminal; or to keep private, add ", private, "; to publish, add ", public)
         raise PolicyRefused(said, field="withhold", fix=fix)
     return Answers(public=typed)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import subprocess
 import tempfile
 from collections import defaultdict
@@ -14,7 +13,7 @@ from typing import NamedTuple
 
 from quorate.bundle.code_files import is_code
 from quorate.bundle.startup_code import list_announcements
-from quorate.errors import PolicyRefused
+from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import printable, some
 from quorate.scripts.excluded_files import describe_secret, has_secret_name, is_of_history, is_secret
 from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
@@ -100,8 +99,8 @@ def require_numba_consent(files: Sequence[PublicFile], disclosed: Sequence[str])
     if names := list_undisclosed((file.name for file in files if file.name.endswith(".nbc")), disclosed):
         place = [os.path.dirname(os.path.dirname(names[0])) or names[0]]  # its cache has one level of directories
         said = f"numba may have copied withheld data from global arrays into {some(names, 1)}"
-        private, public = (write_options(option, place) for option in ("--withhold", "--disclose"))
-        raise PolicyRefused(said, field="bundle", fix=f"to keep private, add {private}; to publish, add {public}")
+        fix = Fix("to keep private, add ", Options(withhold=place), "; to publish, add ", Options(disclose=place))
+        raise PolicyRefused(said, field="bundle", fix=fix)
 
 
 def _is_own_profile(name: str, head: bytes) -> bool:
@@ -122,22 +121,17 @@ def _find_secret(file: PublicFile, places: Sequence[Path], project: Path) -> str
     return ""
 
 
-def _suggest_options(files: Sequence[PublicFile]) -> str:
+def _suggest_options(files: Sequence[PublicFile]) -> Fix:
     named = files[:_NAMED_FILES_MAX]
     data = [file for file in named if not is_code(file.name, file.head) and (file.source or file.name != LOG)]
-    fix = f"to publish, add {write_options('--disclose', [file.name for file in named])}"
+    fix = Fix("to publish, add ", Options(disclose=[file.name for file in named]))
     if len(files) > len(named):
-        fix += " and so on, or --disclose with a directory"
+        fix = Fix(fix, " and so on, or ", Options("disclose"), " with a directory")
     if data:
-        fix += f"; to keep private, add {write_options('--withhold', [file.name for file in data])}"
+        fix = Fix(fix, "; to keep private, add ", Options(withhold=[file.name for file in data]))
     if len(data) < len(named):
-        fix += "; code and the log cannot be withheld, so remove any secret from them"
+        fix = Fix(fix, "; code and the log cannot be withheld, so remove any secret from them")
     return fix
-
-
-def write_options(option: str, names: Sequence[str]) -> str:
-    """Return the option once for each name, as it is typed in a shell."""
-    return printable(" ".join(f"{option}{'=' if name.startswith('-') else ' '}{shlex.quote(name)}" for name in names))
 
 
 def find_ignored(paths: Collection[Path], project: Path) -> dict[Path, str]:

@@ -6,9 +6,8 @@ import glob
 import os
 from collections.abc import Sequence
 
-from quorate.errors import UnsentFiles
+from quorate.errors import Fix, Options, UnsentFiles
 from quorate.execute.native.step_chain import list_recorded
-from quorate.publishing.disclosure import write_options
 from quorate.publishing.project_view import list_parents
 from quorate.publishing.step_results import StepRun, match_patterns
 from quorate.scripts.excluded_files import has_secret_name
@@ -22,7 +21,8 @@ def require_none_sought(steps: Sequence[StepRun], unsent: Sequence[str]) -> None
     patterns = [one for one in sought if glob.has_magic(one)]
     for name in unsent:
         if name.rstrip("/") in sought or _is_listed(name.rstrip("/"), patterns):
-            fix = f"add {write_options('--dir' if name.endswith('/') else '--file', [name])}, or --skip-missing"
+            sent = Options(dirs=[name]) if name.endswith("/") else Options(files=[name])
+            fix = Fix("add ", sent, ", or ", Options(skip_missing=True))
             if name.startswith("../"):
                 fix = "run the command in a directory above it, or add --skip-missing"
             raise UnsentFiles(f"a step has looked for {name}, which was not sent to the host", fix=fix)

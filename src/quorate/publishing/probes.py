@@ -25,7 +25,6 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.model.large_files import LargeFile, LocalFile
 from quorate.model.trap import RunStatus
-from quorate.publishing.disclosure import write_options
 from quorate.publishing.project_runs import ProjectRun
 from quorate.publishing.project_view import list_parents
 from quorate.publishing.step_results import StepInputs, StepRun
@@ -182,7 +181,7 @@ def _judge_idle_folder(run: ProjectRun, step: StepRun, folder: str, done: Execut
         f"no bundle was written, because {printable(step.name)} writes {some([*map(name_of, new)])} only if the "
         f"directory {printable(name)} is missing"
     )
-    fix = f"if it is an old result, move it away; if it is an input, add {write_options('--dir', [name])}"
+    fix = errors.Fix("if it is an old result, move it away; if it is an input, add ", errors.Options(dirs=[name]))
     raise errors.PolicyRefused(said, field="bundle", fix=fix)
 
 
@@ -194,8 +193,8 @@ def require_reproduced(step: StepRun, paths: list[str], done: Execution) -> list
             f"no bundle was written, because {printable(step.name)} uses {some(stale)} if it exists, and otherwise "
             "writes it with other bytes"
         )
-        options = write_options("--file", stale[:5])
-        fix = f"if it is an old result, move it away with all others; if it is an input, add {options}"
+        options = errors.Options(files=stale[:5])
+        fix = errors.Fix("if it is an old result, move it away with all others; if it is an input, add ", options)
         raise errors.PolicyRefused(said, field="bundle", fix=fix)
     return paths
 

@@ -35,14 +35,14 @@ from quorate.client.results.large_files import (
     list_contents,
     measure_content,
 )
-from quorate.errors import BadBundle, PolicyRefused, WrongKey
+from quorate.errors import BadBundle, Fix, Options, PolicyRefused, WrongKey
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.private import replace_file
 from quorate.files.saved_text import read_text
 from quorate.files.zip_archives import ZIP_MAGIC
 from quorate.model.workspace import PACKAGES
-from quorate.publishing.disclosure import STDOUT, write_options
+from quorate.publishing.disclosure import STDOUT
 from quorate.publishing.leaks.search import read_beginning
 from quorate.publishing.leaks.texts import unpack
 from quorate.publishing.leaks.values import Leak
@@ -161,7 +161,9 @@ def require_no_secret_inputs(run: RecipeRun) -> None:
         if has_secret_name(path) or _has_private_key(content):
             said = f"{name} seems to contain a key or a password, and the bundle would publish it"
             raise PolicyRefused(
-                said, field="bundle", fix=f"omit the file, or use quorate run --bundle --withhold {name}"
+                said,
+                field="bundle",
+                fix=Fix("omit the file, or make the bundle with ", Options(withhold=[name_of(path)])),
             )
         _require_no_password_in_address(name, content)
 
@@ -242,9 +244,9 @@ def describe_leaks(run: RecipeRun, leaks: Mapping[str, Leak]) -> PolicyRefused:
     names = list(leaks)[:_NAMED_FILES_MAX]
     code = {name_of(path) for path, content in run.files.items() if is_code(path, content)}
     data = [name for name in names if name not in code and name != STDIN]
-    ways = [f"add {write_options('--withhold', data)}"] if data else []
-    ways += ["remove the rows from the code or the standard input"] if len(data) < len(names) else []
-    fix = f"{', and '.join(ways)}; if the rows may be public, add {write_options('--disclose', names)}"
+    ways = [Fix("add ", Options(withhold=data))] if data else []
+    ways += [Fix("remove the rows from the code or the standard input")] if len(data) < len(names) else []
+    fix = Fix(Fix.join(", and ", ways), "; if the rows may be public, add ", Options(disclose=names))
     return PolicyRefused(said, field="withhold", fix=fix)
 
 
