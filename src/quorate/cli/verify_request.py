@@ -10,6 +10,7 @@ from quorate import errors
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands
 from quorate.cli.verify_enclave import EvidenceOptions
+from quorate.errors import quote_word
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_proof, proof_beside, read_some
 
 
@@ -43,7 +44,9 @@ class VerifyRequest:
         return read_some(self.file, PROOF_FILE_BYTES_MAX + 1) if is_large else read_receipt(self.file)
 
     def refuse_demands(self) -> None:
-        fix = f"omit the option, or check the job's proof with quorate verify {proof_beside(self.file)}"
+        fix = (
+            f"omit the option, or check the job's proof with quorate verify {quote_word(str(proof_beside(self.file)))}"
+        )
         refuse_options(
             [name for name in self.demands.given() if name != "verifier"],
             "this option applies only to a proof, not to a receipt",

@@ -12,7 +12,7 @@ import stat
 from collections.abc import Mapping
 from pathlib import Path
 
-from quorate.errors import InvalidField, MissingKey, PolicyRefused, TooLarge, UnreadableFile
+from quorate.errors import InvalidField, MissingKey, PolicyRefused, TooLarge, UnreadableFile, quote_word
 from quorate.files.private import create_private_file, make_private_folder, sync_folder, world_error, write_all
 
 SECRET_BYTES_MAX = 64 * 1024
@@ -119,5 +119,5 @@ def _refuse_exposed(path: Path, facts: os.stat_result) -> None:
             f"{path} is accessible to other users (mode {stat.S_IMODE(facts.st_mode):04o})",
             field="key",
             limit="mode 0600",
-            fix=f"run chmod 600 {path}",
+            fix=f"run chmod 600 {quote_word(str(path))}",
         )

@@ -24,7 +24,7 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.records.network_attempts import describe_attempts, unreached_error
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
-from quorate.errors import InvalidField, PolicyRefused, UnreadableFile, UnsentFiles, UserError
+from quorate.errors import InvalidField, PolicyRefused, UnreadableFile, UnsentFiles, UserError, quote_word
 from quorate.execute.starter_packing import GUEST_PACKAGE
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
@@ -151,7 +151,7 @@ def _find_package(checkout: Checkout, member: str) -> Path | None:
     usual = [base / inner for base in checkout for inner in ("src", "") if base / inner in homes]
     if homes[1:] and not usual:
         said = f"the package {printable(top)} exists in several places: {some([str(home) for home in homes], 3)}"
-        raise InvalidField(said, field="from", fix=f"choose one with --file {PACKAGES}{printable(top)}=PATH")
+        raise InvalidField(said, field="from", fix=f"choose one with --file {quote_word(PACKAGES + top)}=PATH")
     return next(iter(usual or homes), None)
 
 
@@ -164,7 +164,7 @@ def _read_input(checkout: Checkout, run: RecipeRun, path: str) -> bytes:
         name = printable(name_of(path))
         made_in = printable(read_start(run.recipe).folder)
         said = f"nothing was run, because {printable(str(checkout.folder))} does not contain {name}"
-        fix = f"restore it, or add --file {name}=PATH"
+        fix = f"restore it, or add --file {quote_word(name_of(path))}=PATH"
         fix += "" if made_in == str(checkout.folder) else f", or pass the directory that corresponds to {made_in}"
         raise UnreadableFile(said, field="from", fix=fix)
     content = _read_inside(checkout, source, path)
@@ -199,7 +199,7 @@ def _resolve_inside(checkout: Checkout, source: Path, path: str) -> Path:
     else:
         return real
     name = printable(name_of(path))
-    fix = f"if the run may read it, add --file {name}={printable(str(real))}"
+    fix = f"if the run may read it, add --file {quote_word(name_of(path))}={quote_word(str(real))}"
     raise PolicyRefused(f"the bundle asks for {name}, which {why}", field="from", fix=fix)
 
 
@@ -236,7 +236,7 @@ def check_new_files(checkout: Checkout, run: RecipeRun, result: Element, publish
     ]
     if new:
         said = f"the script looks for {some(new)}, which the checkout has and the bundle's run did not"
-        fix = f"create a new bundle, or compare with --file {printable(new[0])}"
+        fix = f"create a new bundle, or compare with --file {quote_word(new[0])}"
         raise UnsentFiles(said, field="from", fix=fix)
     return record.unlisted()
 

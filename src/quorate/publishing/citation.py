@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.bundle.format import AUTHORS_MAX, CITATION_CHARACTERS_MAX, DOI_PATTERN, ORCID_PATTERN, Author, Citation
-from quorate.errors import InvalidField, UserError
+from quorate.errors import InvalidField, UserError, quote_word
 from quorate.files.saved_text import read_text
 from quorate.files.user_notes import ImportantNote
 from quorate.model.units import MIB
@@ -40,7 +40,9 @@ def read_citation(withheld: Sequence[str], progress: Progress) -> Citation | Non
         return None
     name = os.path.relpath(path)
     if any(path.resolve().is_relative_to(os.path.realpath(one)) for one in withheld):
-        progress("note", f"the bundle names no authors, because {name} is withheld; --disclose {name} adds them")
+        progress(
+            "note", f"the bundle names no authors, because {name} is withheld; --disclose {quote_word(name)} adds them"
+        )
         return None
     if ignored := find_ignored({path}, path.parent):
         progress("note", f"the bundle does not take its authors from {name}: {ignored[path]}")
@@ -50,7 +52,9 @@ def read_citation(withheld: Sequence[str], progress: Progress) -> Citation | Non
     except UserError as fault:
         progress("note", ImportantNote(f"the bundle has no title and no authors: {name}: {fault.message}"))
         return None
-    progress("public", f"the title and the authors of {name}; for an anonymous review, add --withhold {name}")
+    progress(
+        "public", f"the title and the authors of {name}; for an anonymous review, add --withhold {quote_word(name)}"
+    )
     return citation
 
 

@@ -470,7 +470,7 @@ class Project:
         names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())  # no results
         if folders := [os.path.dirname(name) for name in names if ".git" in Path(name).parts]:
             said = f"the step did not see the history in {folders[0]}, because that would become public"
-            fix = f"add --dir {folders[0]} --disclose {folders[0]} before the program's name"
+            fix = f"add {errors.Options(dirs=folders[0], disclose=folders[0]).for_command_line()} before the program's name"
             self.runner.progress("note", f"{said}; if it needs that, {fix}")
         elif done.exit_code and names:
             said = f"the step did not see {some(names)}, which an earlier run of these steps has written"

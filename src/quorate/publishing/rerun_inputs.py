@@ -9,6 +9,7 @@ from quorate.bundle.format import NO_REPORT, RunOutcome
 from quorate.bundle.large_folder import StampedFile, name_large_file, stamp_file
 from quorate.bundle.verify import SEPARATE_STEPS_INPUT
 from quorate.client.drafting.input_sources import content_of
+from quorate.errors import quote_word
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.tilde import expanded
@@ -155,7 +156,7 @@ def _require_large_inputs(run: RecipeRun, large_folder: Path) -> None:
     if missing := [file for file in run.recipe.large_inputs if file.path not in run.large]:
         names = [name_of(file.path) for file in missing]
         said = printable(f"nothing was run, because these large inputs are not in {large_folder}: {some(names)}")
-        fix = f"get {large_folder / name_large_file(missing[0])} from the author, or add --file {names[0]}=PATH"
+        fix = f"get {large_folder / name_large_file(missing[0])} from the author, or add --file {quote_word(names[0])}=PATH"
         raise errors.UnreadableFile(said, field="file", fix=printable(fix))
 
 
@@ -171,7 +172,7 @@ def _open_withheld_files(
             )
         return {}
     if missing := [name_of(file.path) for file in withheld if file.path not in files]:
-        fix = f"ask the author for the files, then add --file {printable(missing[0])}=PATH --opening FILE"
+        fix = f"ask the author for the files, then add --file {quote_word(missing[0])}=PATH --opening FILE"
         raise errors.UnreadableFile(
             f"nothing was run, because the bundle withholds {some(missing)}", field="file", fix=fix
         )

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.errors import InvalidField, TooLarge, UnreadableFile
+from quorate.errors import InvalidField, TooLarge, UnreadableFile, quote_word
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX, RunFile, path_fault
@@ -168,7 +168,7 @@ def _file(path: str, source: Path, option: str) -> FoundFile:
     except OSError as fault:
         raise _unreadable(source, option, fault) from None
     if stat.S_ISDIR(facts.st_mode):
-        raise InvalidField(f"{source} is a directory", field=option, fix=f"use --dir {source}")
+        raise InvalidField(f"{source} is a directory", field=option, fix=f"use --dir {quote_word(str(source))}")
     if not stat.S_ISREG(facts.st_mode):
         raise InvalidField(f"{source} is a pipe, a socket or a device", field=option, fix="send a regular file")
     _require_name(path, option)

@@ -9,7 +9,7 @@ from typing import Literal, get_args
 import msgspec
 
 from quorate.environments.version_options import UnmetPin
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, quote_word
 
 PYTHON = "python"
 R_BASE = "r-base"
@@ -132,7 +132,9 @@ def _merge_pair(first: Requirement, second: Requirement) -> Requirement:
                 f"the file asks for {first.shown} and for {second.shown}", field=first.source, fix="remove one of them"
             )
         what = f"{first.source} asks for {first.shown}, but {second.source} asks for {second.shown}"
-        raise UnmetPin(what, field="dependencies", fix=f"choose the file to use: --packages-from {first.source}")
+        raise UnmetPin(
+            what, field="dependencies", fix=f"choose the file to use: --packages-from {quote_word(first.source)}"
+        )
     strongest = min(first, second, key=lambda one: get_args(Need).index(one.need))
     narrow, wide = sorted((first, second), key=lambda one: (not one.is_exact, -_precision_of(one)))
     version = narrow.version

@@ -15,6 +15,7 @@ from quorate.cli.terminal.output_files import write_whole
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.signed_text_files import signatures_path
 from quorate.client.wall_clock import now_ms
+from quorate.errors import quote_word
 from quorate.files.saved_text import read_text
 from quorate.node.config import home_folder
 from quorate.products.clauses.api.clauses import send_event
@@ -111,7 +112,9 @@ def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
     if isinstance(fields, dict) and "payloadType" in fields:
         if not takes_signed:
             raise errors.BadEvent(
-                "the event is already signed", field=str(file), fix=f"send it with quorate event send {file}"
+                "the event is already signed",
+                field=str(file),
+                fix=f"send it with quorate event send {quote_word(str(file))}",
             )
         if did:
             raise errors.ContradictoryOptions(

@@ -21,6 +21,7 @@ from quorate.client.keys.keyring import keyring_of
 from quorate.client.policies import rulebook_in
 from quorate.client.signed_text_files import own_name, signatures_path, text_at, text_to_sign, with_signatures
 from quorate.client.wall_clock import now_ms
+from quorate.errors import quote_word
 from quorate.model.grant import DID
 from quorate.model.policy_views import PolicyView
 from quorate.node.config import home_folder
@@ -160,7 +161,9 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
         said = (
             "the file has changed since it was signed" if signatures_path(file).exists() else "the file is not signed"
         )
-        raise errors.TooFewSignatures(said, field=str(file), fix=f"run quorate policy sign {file} --as AUTHORITY")
+        raise errors.TooFewSignatures(
+            said, field=str(file), fix=f"run quorate policy sign {quote_word(str(file))} --as AUTHORITY"
+        )
     warnings = warnings_of(reviewed(content, str(file))) if isinstance(content, Policy) else []
     foreground.on_interruption("interrupted; run the command again: publishing the same document twice does no harm")
     if of or has_no_user(home_path()):

@@ -8,7 +8,7 @@ from pathlib import Path
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.drafting.contract_calls import function_named, require_parameters, usage
 from quorate.client.proofs.arguments import TRUTH_VALUES
-from quorate.errors import BadContract, InvalidField, MalformedBytes, WrongArguments
+from quorate.errors import BadContract, InvalidField, MalformedBytes, WrongArguments, quote_word
 from quorate.execute.contract_declaration import WASM_MAGIC
 from quorate.files import saved_text
 from quorate.language.assembler import assemble
@@ -60,7 +60,10 @@ def require_compiled(file: Path, data: bytes) -> None:
     """Raise BadContract, with the command that compiles it, if the file is a source in Rust or C."""
     if file.suffix in _COMPILERS and not data.startswith((MAGIC, WASM_MAGIC)):
         module = file.with_suffix(".wasm")
-        fix = f"run {_COMPILERS[file.suffix]} {file} -o {module}, and then quorate contract build {module}"
+        typed = quote_word(str(module))
+        fix = (
+            f"run {_COMPILERS[file.suffix]} {quote_word(str(file))} -o {typed}, and then quorate contract build {typed}"
+        )
         raise BadContract(f"{file} must be compiled first", field="file", fix=fix)
 
 
@@ -75,7 +78,7 @@ def verified(program: bytes, file: Path) -> VerifiedContract:
             f"{file} is WebAssembly, and this command reads only bytecode",
             field="file",
             limit="a bytecode contract",
-            fix=f"pass a source in Python, or see the cycles of a call with quorate contract run {file}",
+            fix=f"pass a source in Python, or see the cycles of a call with quorate contract run {quote_word(str(file))}",
         )
     return load(program)
 

@@ -10,7 +10,7 @@ from quorate.bundle.format import DOCUMENT_BYTES_MAX, decode_document
 from quorate.bundle.large_folder import stamp_file
 from quorate.bundle.writer import write_bundle
 from quorate.client.results.large_files import hash_content
-from quorate.errors import BadBundle, InvalidField, JobFailed, WrongKey
+from quorate.errors import BadBundle, InvalidField, JobFailed, WrongKey, quote_word
 from quorate.files.file_formatting import printable
 from quorate.files.private import lock_folder
 from quorate.files.saved_text import read_bytes
@@ -49,7 +49,7 @@ async def rerun_answer(answer: OpenedAnswer, places: Mapping[str, Path], opening
         raise WrongKey(said, field="opening", fix="ask the owner for the opening of this answer")
     tables = read_descriptions(answer.request)[release.description].tables
     if odd := sorted(places.keys() ^ {table.path for table in tables}):
-        fix = printable("pass " + " ".join(f"--file {table.path}=PATH" for table in tables))
+        fix = "pass " + " ".join(f"--file {quote_word(table.path)}=PATH" for table in tables)
         raise InvalidField(printable(f"{odd[0]} is missing, or is no table of this answer"), field="file", fix=fix)
     files = {path: stamp_file(place) for path, place in places.items()}
     for table in tables:

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from quorate.bundle.format import encode_document, sha256_of
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
-from quorate.errors import InvalidField, PolicyRefused, QuorateError, WrongKey
+from quorate.errors import InvalidField, PolicyRefused, QuorateError, WrongKey, quote_word
 from quorate.files.file_formatting import printable, some
 from quorate.files.private import FILE_MODE, replace_file
 from quorate.files.zip_archives import ZipEntry, write_zip
@@ -57,7 +57,7 @@ class Decision(NamedTuple):
         """Return the sentence that tells a checker what to do now."""
         if self.entry:
             return f"send {self.path} to the analyst" if self.path else "the release is recorded"
-        command = f"quorate request release {self.path}"
+        command = f"quorate request release {quote_word(str(self.path))}"
         if not self.missing:
             return f"nothing is released yet; return the file to the owner, who finishes with: {command}"
         needed = "1 more checker" if self.missing == 1 else f"{self.missing} more checkers"

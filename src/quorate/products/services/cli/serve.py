@@ -12,6 +12,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.typed_numbers import whole_number
+from quorate.errors import quote_word
 from quorate.market.amount_formatting import in_credits
 from quorate.model.addresses import PORT_MAX
 from quorate.products.services.cli import output as lines
@@ -126,7 +127,7 @@ def serve(
         raise errors.InvalidField(
             "a service on the network needs a name",
             field="name",
-            fix=f"run quorate serve {target} --name NAME, or pass --here",
+            fix=f"run quorate serve {quote_word(str(target))} --name NAME, or pass --here",
         )
     from quorate.products.services.client.hosting_options import require_service_name
     from quorate.products.services.client.release_builder import packed

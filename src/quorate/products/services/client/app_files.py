@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import closing
 from pathlib import Path
 
-from quorate.errors import UnreadableFile, UserError
+from quorate.errors import UnreadableFile, UserError, quote_word
 from quorate.files.file_formatting import some
 from quorate.model.units import MIB
 from quorate.model.workspace import path_fault
@@ -105,7 +105,7 @@ def needed_databases(root: Path, left_out: set[str], code: str, note: Callable[[
         note(f"{root.parent / '.env'} is outside the app's directory; pass its values with --env")
     for path in sorted(left_out):
         local = os.path.relpath(root / path)
-        option = f"--file {path}" if local == path else f"--file {path}={local}"
+        option = "--file " + quote_word(path if local == path else f"{path}={local}")
         if os.path.basename(path) == ".env" and os.path.isfile(local) and _READS_DOTENV.search(code):
             note(
                 f"the app will run without the values in {path}; pass them with --env, or upload the file with {option}"
