@@ -213,7 +213,9 @@ class NotWasm(UserError):
 
 
 class MalformedModule(UserError):
-    """A WebAssembly module fails validation."""
+    """A WebAssembly module fails validation. `reason` may have the words of the validator."""
+
+    reason: str = ""
 
 
 class ForbiddenImport(UserError):

@@ -270,7 +270,7 @@ def cometbft_facts() -> dict[str, str]:
         return {
             "state": "absent",
             "detail": "no usable version is installed; only validators need it",
-            "fix": missing.fix.removeprefix("run "),
+            "fix": missing.fix,
         }
 
 

@@ -65,11 +65,10 @@ async def _fitted(client: Client, draft: Draft) -> Fitted:
     fitted = await client.fit(draft)
     if error := refusal(fitted.quote):
         await _require_ledger(client)
-        if (cores := draft.resources.cpu_cores) > 1 and draft.lanes and "rule resources" in error.message:
-            error.fix = (
-                error.fix or f"pass --cores a number below {cores}; quorate quote shows what the providers are missing"
-            )
-        error.fix = error.fix or "run quorate quote to see which providers were excluded, and why"
+        fix = "run quorate quote to see which providers were excluded, and why"
+        if (cores := draft.resources.cpu_cores) > 1 and draft.lanes:
+            fix += f"; if they have too few cores, pass --cores a number below {cores}"
+        error.fix = error.fix or fix
         raise error
     return fitted
 

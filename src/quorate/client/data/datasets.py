@@ -38,8 +38,11 @@ DataProgress: TypeAlias = Callable[[str, int, int], None]
 """Gets the step (reading, sealing or sending), how many bytes of it are done, and the size of the set."""
 CHUNKS_AT_ONCE = 3
 LOCK_POLL_S = 0.2
-WAIT_FOR_OTHER = "wait until the other command finishes"
 _T = TypeVar("_T")
+
+
+class _InUse(WorldError):
+    """Another command is adding or removing the data set."""
 
 
 class DataView(msgspec.Struct, frozen=True):
@@ -88,12 +91,9 @@ class DataSets:
         """Add a data set like `add`, but first wait while another process sends a set of this name."""
         with contextlib.ExitStack() as held:
             while True:
-                try:
+                with contextlib.suppress(_InUse):
                     held.enter_context(self._alone(name))
                     break
-                except WorldError as fault:
-                    if fault.fix != WAIT_FOR_OTHER:
-                        raise
                 await asyncio.sleep(LOCK_POLL_S)
             if is_named_by_content and (whole := await self._find_whole(name)):
                 return whole
@@ -209,9 +209,8 @@ class DataSets:
         except DiskFull:
             raise
         except WorldError:
-            raise WorldError(
-                f"another command is adding or removing the data set {name}", field="data", fix=WAIT_FOR_OTHER
-            ) from None
+            said = f"another command is adding or removing the data set {name}"
+            raise _InUse(said, field="data", fix="wait until the other command finishes") from None
         try:
             yield
         finally:

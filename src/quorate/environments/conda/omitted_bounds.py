@@ -19,6 +19,7 @@ from quorate.execute.blocking import run_blocking
 from quorate.execute.native.conda_unpack import read_file
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each
+from quorate.execute.packages.file_store import NotFetched
 from quorate.model.units import MIB
 
 CHANGES_MAX = 40
@@ -121,8 +122,8 @@ async def _read_file(search: Search, build: Build, pattern: str, bytes_max: int)
     """
     try:
         path = await NativeStore().files.fetch(search.channel.describe(build))
-    except QuorateError as fault:
-        if "(404 " not in fault.message:
+    except NotFetched as fault:
+        if not fault.is_missing:
             raise
         return b""
     with suppress(QuorateError, *_DAMAGE):

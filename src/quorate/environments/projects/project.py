@@ -419,13 +419,13 @@ class Project:
         Undecodable bytes are replaced: a comment may be in any encoding, but names and versions are ASCII.
         """
         try:
-            if not os.path.isfile(path):
-                raise UnreadableFile("it is not a file")
-            return plain_bytes(read_bytes(path, "dependencies", FILE_BYTES_MAX)).decode(errors="replace")
+            if os.path.isfile(path):
+                return plain_bytes(read_bytes(path, "dependencies", FILE_BYTES_MAX)).decode(errors="replace")
+            self._record_fault(path, "it is not a file")
         except TooLarge as fault:
             self._record_fault(path, f"it has more than {fault.limit}")
-        except UnreadableFile as fault:
-            self._record_fault(path, fault.message.removeprefix(f"{path}: "))
+        except UnreadableFile:
+            self._record_fault(path, "it cannot be read")
         return ""
 
 

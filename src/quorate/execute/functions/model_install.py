@@ -21,7 +21,8 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import TREE
 from quorate.execute.packages.cache import DRAFT, CacheRecord, in_thread
 from quorate.execute.packages.conda import MIRROR_VARIABLE
-from quorate.execute.packages.file_store import PackageSource
+from quorate.execute.packages.file_store import NotFetched, PackageSource
+from quorate.execute.sandbox.host_requirements import diagnose_platform
 from quorate.execute.sandbox.supervisors import JailSupervisors
 
 
@@ -93,9 +94,7 @@ class ModelInstaller:
                 async with self._store.environment(self._model.wheels, supervisors, self._elsewhere) as (mount,):
                     self._store.cache.hold(name := Path(mount.source).parts[0], held)
                     return name
-        except WorldError as fault:
-            if not fault.fix.startswith("try again"):
-                raise
+        except NotFetched as fault:
             # The usual advice names `runtime add --from` or a job's own lock.
             fix = f"check the network and `pip config list`, or set {MIRROR_VARIABLE} to a mirror of conda-forge"
             raise WorldError(fault.message, field=self._model.name, fix=fix) from None
@@ -150,6 +149,6 @@ def _conversions(store: NativeStore, model: CatalogueModel) -> dict[str, CacheRe
 def _require_lane(model: CatalogueModel) -> None:
     if lack := host_requirements.lack():
         why, fix = cause_and_fix(lack)
-        if "runtime python" in fix:  # which runs no models
+        if diagnose_platform():  # the usual advice is the runtime python, which runs no models
             fix = "sell models on Linux with a processor of level x86-64-v3; any machine can buy them"
         raise UnsupportedMachine(why, field=model.name, fix=fix)

@@ -37,6 +37,12 @@ def sort_largest_first(packages: Iterable[PinnedPackage]) -> list[PinnedPackage]
     return sorted(packages, key=lambda one: -one.size_bytes)
 
 
+class NotFetched(WorldError):
+    """The download of a package has failed. `is_missing` says that its channel does not have the file."""
+
+    is_missing = False
+
+
 class PackageFiles:
     """With `is_permanent`, the new files are those of a runtime: public, and never evicted."""
 
@@ -165,7 +171,7 @@ class PackageFiles:
     async def _reserve(self, draft: Path, size_bytes: int, package: PinnedFile) -> None:
         await self.cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
 
-    def _not_fetched(self, package: PinnedPackage, why: str) -> WorldError:
+    def _not_fetched(self, package: PinnedPackage, why: str) -> NotFetched:
         message = f"{package.file_name} was not fetched: {why}"
         fix = "try again, lock the packages again, or have the operator check `pip config list`"
         if isinstance(package, CondaPackage):
@@ -180,7 +186,9 @@ class PackageFiles:
         elif self._is_permanent and isinstance(package, Wheel):
             message = f"pip could not download {package.package} {package.version}: {why}"
             fix = f"try again, or run `{_by_hand(package)}` elsewhere and add --from PATH"
-        return WorldError(message, field="runtime" if self._is_permanent else "", fix=fix)
+        error = NotFetched(message, field="runtime" if self._is_permanent else "", fix=fix)
+        error.is_missing = "(404 " in why  # rattler reports the status only as text
+        return error
 
 
 def check_file(package: PinnedFile, path: Path) -> None:

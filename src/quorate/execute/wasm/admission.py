@@ -112,5 +112,7 @@ def validate(module: bytes, settings: Mapping[str, Any]) -> None:
 
 def describe_invalid(fault: wasmtime.WasmtimeError) -> MalformedModule:
     """Return the error for a module that wasmtime has refused."""
-    lines = [line.strip() for line in str(fault).splitlines() if line.strip()]
-    return MalformedModule(f"the module does not validate: {lines[-1][:200] if lines else 'no reason'}", field="module")
+    reason = str(fault).strip().rpartition("\n")[2].strip()[:200] or "no reason"
+    error = MalformedModule(f"the module does not validate: {reason}", field="module")
+    error.reason = reason
+    return error

@@ -58,7 +58,7 @@ def find_engine(key_kind: str = "ed25519", path: str = "") -> Path:
         if release and oldest <= tuple(map(int, release.groups())) < too_new:
             return Path(found).absolute()
         problem = f"{found} has version {version or 'unknown'}"
-    raise MissingEngine(problem, field="cometbft", fix=f"run go install {PACKAGE}@v{VERSIONS[key_kind]}")
+    raise MissingEngine(problem, field="cometbft", fix=f"go install {PACKAGE}@v{VERSIONS[key_kind]}")
 
 
 def _version(program: str) -> str:

@@ -95,7 +95,7 @@ def _validate(module: bytes) -> None:
     except MalformedModule as fault:
         validate(module, SETTINGS | SECOND_FEATURES)
         raise MalformedModule(
-            f"the module is valid, but proofs cannot read one of its features: {fault.message.partition(': ')[2]}",
+            f"the module is valid, but proofs cannot read one of its features: {fault.reason}",
             field="module",
             limit="no atomic instructions, garbage collection, function references, or several or 64-bit memories",
             fix="build it with the default features of rustc or clang, or run it as a job with --proof quorum",

@@ -119,9 +119,10 @@ class Auditor(AuditHandler):
         for name, user in needed.items():
             try:
                 await self.file(name)
-            except Gone as fault:
-                if fault.message.endswith(_LOST):  # else it was deleted during this check
-                    yield f"file {name} of {user} is lost"
+            except _Lost:
+                yield f"file {name} of {user} is lost"
+            except Gone:
+                pass  # it was deleted during this check
             except BrokenLog:
                 yield f"file {name} of {user} was changed"
             await asyncio.sleep(0)
@@ -148,7 +149,8 @@ class Auditor(AuditHandler):
         )
 
 
-_LOST = "is lost, and no entry says that it was deleted"
+class _Lost(Gone):
+    """A file is missing, and no entry says that it was deleted."""
 
 
 def files_of(text_store: TextStore, digest: FileName) -> set[FileName]:
@@ -160,7 +162,8 @@ def files_of(text_store: TextStore, digest: FileName) -> set[FileName]:
 def gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:
     """The error for a missing file. `deletions` are the entries that have deleted it, with their places."""
     if not deletions:
-        return Gone(f"{name} {_LOST}", field="file", fix="restore the file from a backup")
+        said = f"{name} is lost, and no entry says that it was deleted"
+        return _Lost(said, field="file", fix="restore the file from a backup")
     place, entry = deletions[-1]
     said = f"{name} was deleted on {date_of(entry.at_ms)} (entry {place}: {getattr(entry, 'reason', '')})"
     return Gone(said, field="file", fix="use an export that was created before the deletion")

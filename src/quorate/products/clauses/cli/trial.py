@@ -53,7 +53,7 @@ class Trial:
             except (errors.JobError, errors.WrongArguments) as fault:
                 end, words = "failed", fault.message
             except (errors.UserError, errors.WorldError) as fault:
-                cause, _ = errors.cause_and_fix(str(fault))
+                cause = str(errors.QuorateError(fault.message, field=fault.field, limit=fault.limit))
                 end, words = ("not run", str(fault)) if _is_lack_of_machine(fault) else ("failed", cause)
             if end != "done":
                 break

@@ -205,5 +205,4 @@ def name_memory_need(error: errors.JobFailed, plan: Plan, given_bytes: int) -> N
 def in_terms_of_whole(error: errors.JobFailed, plan: Plan, piece: Piece) -> errors.JobFailed:
     """A model counts the lines of its own piece."""
     said = re.sub(r"\b(line|text) (\d+)", lambda at: f"{at[1]} {int(at[2]) + piece.texts_before}", error.message)
-    said = said.replace("the program", plan.model.name, 1)
     return errors.JobFailed(said, field=error.field, fix=error.fix)
