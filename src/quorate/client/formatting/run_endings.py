@@ -42,6 +42,7 @@ SIGNALS = {
 }
 """By their numbers in Linux. A jail reports 128 and that number, as a shell does. Without a fix, the log may help."""
 AT_THE_CAP = "do the work in parts: this network allows no more"
+NO_MORE_HERE = "split the work into smaller jobs, because this machine allows no higher limit"
 AT_AN_OLD_CAP = f"{AT_THE_CAP}; a script can have more with --here, or on a newly founded network"
 AT_THE_END_OF_WEBASSEMBLY = "WebAssembly allows no more: run a script with --runtime native, or do the work in parts"
 NEEDS_THIS_RELEASE = ", for which the providers need a newer Quorate than 0.3.0; or run it with --here"
@@ -181,7 +182,9 @@ def _more_bytes(view: RunTerms, caps: JobLimits, limit: str, is_native: bool) ->
         return f"pass {option} {math.ceil(more / unit)}" + (NEEDS_THIS_RELEASE if is_first_above else "")
     if not is_native and before == in_webassembly and (cap > before or not view.job):
         return AT_THE_END_OF_WEBASSEMBLY
-    return AT_AN_OLD_CAP if view.job and cap <= in_webassembly else AT_THE_CAP
+    if not view.job:
+        return NO_MORE_HERE
+    return AT_AN_OLD_CAP if cap <= in_webassembly else AT_THE_CAP
 
 
 def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
@@ -190,7 +193,7 @@ def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
 
     fuel = min(MORE * view.fuel_max, caps.fuel)
     if fuel <= view.fuel_max:
-        return AT_THE_CAP
+        return AT_THE_CAP if view.job else NO_MORE_HERE
     needed_ms = min(fuel // FUEL_PER_MS_SLOW, caps.run_ms)
     time = f" {_time_option(needed_ms)}" if needed_ms > view.run_ms_max else ""
     return f"pass --fuel {_brief(fuel)}{time}" + (", the maximum that this network allows" if fuel == caps.fuel else "")
@@ -211,7 +214,9 @@ def out_of_stack() -> errors.JobFailed:
 
 def more_time(view: RunTerms) -> str:
     """The option for a program that ran longer than it may."""
-    return "pass " + _time_option(min(MORE * view.run_ms_max, DAY_MS)) if view.run_ms_max < DAY_MS else AT_THE_CAP
+    if view.run_ms_max >= DAY_MS:
+        return AT_THE_CAP if view.job else NO_MORE_HERE
+    return "pass " + _time_option(min(MORE * view.run_ms_max, DAY_MS))
 
 
 def _time_option(run_ms: int) -> str:

@@ -6,14 +6,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.draft import Draft
-from quorate.client.formatting.run_endings import AT_THE_CAP, bad_end
+from quorate.client.formatting.run_endings import bad_end
 from quorate.client.local.machine_limits import find_engine_caps, find_machine_caps
 from quorate.client.results.array_elements import Element
 from quorate.errors import JobFailed
 from quorate.model.network import LIMITS_MAX
 from quorate.model.trap import RunStatus
 
-NO_MORE_HERE = "split the work into smaller jobs, because this machine allows no higher limit"
 MORE_DISK = "free some disk space, or pass --out a directory on another disk"
 
 
@@ -32,9 +31,9 @@ def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | N
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
     caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
     error = bad_end(terms, caps, parts, log, draft.origin)
-    if error and error.fix == AT_THE_CAP:
+    if error and parts[0].status == RunStatus.OUTPUT_LIMIT and limits.output_bytes >= caps.output_bytes:
         from quorate.execute.sandbox.run import TOO_MUCH_PRINTED  # a run that succeeds should not wait for this
 
-        is_bound_by_disk = caps.output_bytes < find_engine_caps(draft).output_bytes and TOO_MUCH_PRINTED not in log
-        error.fix = MORE_DISK if is_bound_by_disk and parts[0].status == RunStatus.OUTPUT_LIMIT else NO_MORE_HERE
+        if caps.output_bytes < find_engine_caps(draft).output_bytes and TOO_MUCH_PRINTED not in log:
+            error.fix = MORE_DISK
     return error
