@@ -104,6 +104,4 @@ def connect(ticket: Ticket, *, is_quiet: bool) -> Iterator[Connection]:
     except QuorateError as fault:
         if not fault.field:
             fault.message = f"{ticket.title}: {fault.message}"
-        if "--directory" in fault.fix:  # the installer speaks of an option of `network add`
-            fault.fix = "make room in ~/.cache/quorate there, or replace that directory by a link to another disk"
         raise

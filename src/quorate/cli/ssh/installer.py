@@ -47,7 +47,8 @@ LIMITATIONS = ("memory", "runtime")
 UNCONVERTED = "model"
 """A conversion may fail at any time after the restart, and the provider retries it. So it never undoes an upgrade."""
 USE_DIRECTORY = "pass --directory with a path on the machine's own disk"
-FREE_SPACE = f"free some space, or {USE_DIRECTORY}"
+MOVE_AWAY = f"replace that directory by a link to another disk; with quorate network add, {USE_DIRECTORY}"
+FREE_SPACE = f"free some space, or {MOVE_AWAY}"
 
 
 class StepFailed(Exception):
@@ -413,7 +414,7 @@ def _describe_failure(fault: Exception) -> StepFailed:
     detail = f"{fault.filename or 'the installation directory'} cannot be used: {fault.strerror}"
     if fault.errno in (errno.ENOSPC, errno.EDQUOT):
         return StepFailed(detail, FREE_SPACE, "DiskFull")
-    return StepFailed(detail, "pass --directory with a path where you may write files and run programs")
+    return StepFailed(detail, f"make sure that you may write files and run programs there, or {MOVE_AWAY}")
 
 
 def _run_step(request: dict[str, Any], files: list[bytes]) -> object:
