@@ -23,7 +23,7 @@ def python_source(source: bytes | Path) -> bytes:
     return data if data.startswith(BOM_UTF8) else as_utf8(data)
 
 
-PYTHON_2_FIX = "put --python-version 2.7 before the program's name"
+PYTHON_2_FIX = "put --python-version 2.7 before the program's name in quorate run, or port it to Python 3"
 
 
 class Syntax(NamedTuple):

@@ -15,7 +15,7 @@ from pathlib import Path
 from quorate.environments.projects.known_packages import ONLY_FASTER
 from quorate.environments.projects.local_pythons import Environment, text_of
 from quorate.environments.projects.project import normalised
-from quorate.environments.pure.package import COMPILED_FIX, Package, described, name_of
+from quorate.environments.pure.package import COMPILED_FIX, CompiledPackage, Package, UnfitPackage, described, name_of
 from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.script_source import parsed
@@ -91,9 +91,8 @@ def with_files(package: Package, site: Path, paths: list[str]) -> Package:
         read_ones = [path for path in paths if path.endswith(".py") and not re.search(r"(^|/)tests?/", path)]
         sources = [text_of(site / path) for path in read_ones if len(alone) <= LIBRARIES_MAX]
         if not all(_is_optional(stem.rpartition("/")[2], sources) for stem in alone):
-            raise MissingPackage(
-                f"{package} is compiled, so it cannot run in WebAssembly", field="dependencies", fix=COMPILED_FIX
-            )
+            said = f"{package} is compiled, so it cannot run in WebAssembly"
+            raise CompiledPackage(said, fix=COMPILED_FIX, packages=[package.name])
     places = {path: os.path.join(site, path) for path in sorted(known) if not _LIBRARY.search(path)}
     sizes = {path: os.path.getsize(place) for path, place in places.items() if os.path.isfile(place)}
 
@@ -142,10 +141,10 @@ def with_needs(
             except MissingPackage:
                 what = f"{name} is compiled" if user is wanting else f"{user} needs {name}, which is compiled"
                 what += f", and the runtime {runtime.name} does not have it"
-                raise MissingPackage(what, field="dependencies", fix=COMPILED_FIX) from None
+                raise CompiledPackage(what, fix=COMPILED_FIX, packages=[name, user.name]) from None
             if package and not package.pythons.contains(runtime.runtime.version):
                 what = f"{package} needs Python {package.pythons}, but the runtime is {runtime.title}"
-                raise MissingPackage(what, field="dependencies", fix="install another version of it")
+                raise UnfitPackage(what, fix="install another version of it", packages=[name])
             if package:
                 found[name] = replace(package, extras=package.extras | need.extras)
                 due.append(found[name])

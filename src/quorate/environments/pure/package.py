@@ -14,12 +14,26 @@ from packaging.specifiers import InvalidSpecifier, SpecifierSet
 from packaging.utils import canonicalize_name
 from packaging.version import InvalidVersion
 
-from quorate.errors import TooLarge
+from quorate.errors import Fix, MissingPackage, TooLarge
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.workspace import FILES_MAX
 
 COMPILED_FIX = "use a pure Python package or one that the runtime has, or --container"
+
+
+class UnfitPackage(MissingPackage):
+    """No pure wheel can be chosen. `packages` has the names of those that are involved."""
+
+    def __init__(
+        self, message: str, *, field: str = "dependencies", fix: str | Fix = "", packages: Iterable[str] = ()
+    ) -> None:
+        super().__init__(message, field=field, fix=fix)
+        self.packages = tuple(packages)
+
+
+class CompiledPackage(UnfitPackage):
+    """The first of `packages` is compiled. A second one needs it."""
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,15 @@ from packaging.version import Version
 from resolvelib import AbstractProvider, BaseReporter, ResolutionImpossible, ResolutionTooDeep, Resolver
 
 from quorate.environments.projects.project import COMPILED
-from quorate.environments.pure.package import COMPILED_FIX, Package, allows, applies, name_of
+from quorate.environments.pure.package import (
+    COMPILED_FIX,
+    CompiledPackage,
+    Package,
+    UnfitPackage,
+    allows,
+    applies,
+    name_of,
+)
 from quorate.environments.pure.wheels import Index, NoWheel
 from quorate.errors import MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime
@@ -175,13 +183,13 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         user = user or next((each for each in seen if name in map(name_of, each.needs_in(self._runtime))), None)
         what = f"{user} needs {name}, which" if user else name
         reason = f"{what} is compiled or has no pure wheel, and the runtime {self._runtime.name} does not have it"
-        return MissingPackage(reason, field="dependencies", fix=fix)
+        return CompiledPackage(reason, fix=fix, packages=[name, user.name] if user else [name])
 
     def _not_found(self, name: str, needs: Iterable[Requirement]) -> MissingPackage:
         bounds = ",".join(sorted({str(bound) for need in needs for bound in need.specifier}))
         fix = "check its name and version, and that pip reaches its index"
         said = self._lacking[name].said
-        return MissingPackage(f"pip did not find {name}{bounds}: {said}", field="dependencies", fix=fix)
+        return UnfitPackage(f"pip did not find {name}{bounds}: {said}", fix=fix, packages=[name])
 
     def refusal(self, causes: list[tuple[Package, Requirement]]) -> MissingPackage:
         """Return the error for the first package that cannot be resolved, which says who needs which version."""
@@ -201,18 +209,19 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
                 f"allow another version of {user.name}" if user.version else f"write {name}=={version}, or {name} alone"
             )
             what = f"{what}, but the runtime {self._runtime.name} has {version}"
-            return MissingPackage(what, field="dependencies", fix=fix)
+            return UnfitPackage(what, fix=fix, packages=[name, user.name])
         wishes += [f"the project allows {name}{bound.specifier}" for bound in self._bounds(name) if bound.specifier]
         if name in self._fixed:
             wishes.append(f"{self._fixed[name]} is chosen already")
+        users = [user.name for user, _ in causes]
         no = self._lacking.get(name)
         if no and no.cause == "python":
             what = f"{wishes[0]}, which does not run on the runtime {self._runtime.title}"
-            return MissingPackage(what, field="dependencies", fix="allow another version of it")
+            return UnfitPackage(what, fix="allow another version of it", packages=[*users[:1], name])
         if no and len(wishes) == 1:
             return self._not_found(name, [need for _, need in causes])
         what = f"no version of {name} fits: {', and '.join(wishes)}"
-        return MissingPackage(what, field="dependencies", fix="allow more versions of one of them")
+        return UnfitPackage(what, fix="allow more versions of one of them", packages=[name, *users])
 
 
 def _is_exact(bound: str) -> bool:

@@ -30,7 +30,7 @@ from quorate.environments.projects.known_packages import WELL_KNOWN
 from quorate.environments.projects.logins import without_login
 from quorate.environments.projects.project import normalised
 from quorate.environments.projects.uv_settings import is_public_index, is_same_index, pip_options
-from quorate.environments.pure.package import COMPILED_FIX, Package, described
+from quorate.environments.pure.package import COMPILED_FIX, CompiledPackage, Package, described
 from quorate.environments.pure.sdists import as_wheel, unpacked_source
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
@@ -193,7 +193,11 @@ def package_in(wheel: Path) -> Package:
         (about,) = (entry for path, entry in entries.items() if re.fullmatch(r"[^/]+\.dist-info/METADATA", path))
         package = described(archive.open(about).read(2**20).decode(errors="replace").replace("\r\n", "\n"))
     for path in entries:
-        if fault := "is compiled" if path.endswith(".so") else path_fault(f"packages/{path}"):
+        if path.endswith(".so"):
+            raise CompiledPackage(
+                f"{path[:80]!r} in {wheel.name} is compiled", fix=COMPILED_FIX, packages=[package.name]
+            )
+        if fault := path_fault(f"packages/{path}"):
             raise MissingPackage(f"{path[:80]!r} in {wheel.name} {fault}", field="dependencies", fix=COMPILED_FIX)
 
     def read() -> dict[str, bytes]:

@@ -84,7 +84,7 @@ def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[by
         if len(sent) < DEPENDENCIES_MAX and sum(map(len, sent)) + found.wheel.size_bytes <= GUARD.module_bytes:
             sent.append(read_bytes(Path(found.path), "dependencies", GUARD.module_bytes, RIGHT_FILE))
     names = some([found.wheel.package for found in local])
-    warn(f"taking the wheels of {names} from this machine; wheels are not sealed")
+    warn(f"taking the wheels of {names} from this machine; the wheels of a job are not sealed")
     return sorted(sent, key=blob_digest)
 
 

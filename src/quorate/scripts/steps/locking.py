@@ -109,7 +109,9 @@ class _PythonJob:
         conda = locking.conda
         versions = {name: package.version for name, package in wanted.carried.items()}
         versions |= {name: found.wheel.version for name, found in wheels.items()} | dict(conda.distributions)
-        faults = suggest_packages([one for one in faults if normalised(one[1]) not in versions])
+        faults = [one for one in faults if normalised(one[1]) not in versions]
+        if not self._needs.options.for_service:  # only `run` has --package
+            suggest_packages(faults)
         for read in self._needs.steps:
             read.report([fault for step, _, fault in faults if step is read], self._note)
         require_same_as_installed(wanted, wheels, self._catalog)

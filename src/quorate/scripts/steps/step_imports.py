@@ -65,6 +65,10 @@ ImportFault = tuple[ReadScript, str, ScriptFault]
 """A step, a module for which no package is known, and the error."""
 
 
+class _UnknownModule(MissingPackage):
+    """No package is known for a module, and the project has no module of that name either."""
+
+
 def needs_python(needs: JobNeeds) -> bool:
     return bool(needs.steps or needs.helpers or needs.own_package or starts_python(needs.programs or ()))
 
@@ -178,19 +182,19 @@ def _missing(module: str, place: str, read: ReadScript, wanted: WantedPackages) 
         return MissingPackage(f"only Python 2 has the module {module}", field=place, fix=PYTHON_2_FIX)
     if module in _FOR_GPUS and not fix:
         return MissingPackage(f"{module} needs a GPU (CUDA), which a job does not have", field=place, fix=GPU.instead)
-    return MissingPackage(f"no package is known for the module {module}", field=place, fix=fix or _NAME_PACKAGE)
+    kind = MissingPackage if fix else _UnknownModule
+    return kind(f"no package is known for the module {module}", field=place, fix=fix or _NAME_PACKAGE)
 
 
-def suggest_packages(faults: list[ImportFault]) -> list[ImportFault]:
+def suggest_packages(faults: list[ImportFault]) -> None:
     """Let the fix of each unknown module name all that are surely imported, so that one more command is enough.
 
     The names are not tried, because a stranger may have published a package under any of them.
     """
-    unknown = [(module, fault) for _, module, fault in faults if fault.error.fix == _NAME_PACKAGE]
+    unknown = [(module, fault) for _, module, fault in faults if isinstance(fault.error, _UnknownModule)]
     sure = [module for module, fault in unknown if fault.reach is Reach.SURELY]
     for module, fault in unknown:
         options = " ".join(
             f"--package {normalised(name)}" for name in dict.fromkeys(sure if module in sure else [module])
         )
         fault.error.fix += f", or put {options} before the program's name if the index has it under that name"
-    return faults

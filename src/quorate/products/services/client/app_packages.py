@@ -22,7 +22,7 @@ from quorate.environments.projects.project import Project, normalised
 from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.pure.importing_script import Importer
 from quorate.environments.pure.installed import installed
-from quorate.environments.pure.package import Package, allows, applies, require_room
+from quorate.environments.pure.package import CompiledPackage, Package, UnfitPackage, allows, applies, require_room
 from quorate.environments.pure.resolution import Supply, resolved
 from quorate.environments.pure.wheels import Index, NoWheel
 from quorate.environments.version_options import VersionOptions
@@ -224,7 +224,7 @@ class AppPackages:
         """Raise NeedsNative if `files` has left out a compiled package, or has replaced a version."""
         versions = {name: package.version for name, package in self._chosen.items()}
         for name, fault in self.refused.items():
-            if "compiled" in fault.message and not _DRIVERS.fullmatch(name):
+            if isinstance(fault, CompiledPackage) and not _DRIVERS.fullmatch(name):
                 kind = NeedsNative if lacks_import or self._list_changed(versions) else PrefersNative
                 raise kind(f"{name} needs compiled code")
         self._require_versions(versions)
@@ -242,9 +242,12 @@ class AppPackages:
     def fault_of(self, module: str) -> MissingPackage | None:
         """Why the package that would bring this module does not travel."""
         for name, fault in self.refused.items():
-            if may_bring(name, module):
-                fix = next(fix for words, fix in _FIXES.items() if re.search(words, fault.message))
-                return MissingPackage(fault.message, fix=fix if "compiled" in fault.message else fault.fix)
+            if not may_bring(name, module):
+                continue
+            if not isinstance(fault, CompiledPackage):
+                return fault
+            fixes = (fix for names, fix in _FIXES.items() if re.search(names, " ".join(fault.packages)))
+            return MissingPackage(fault.message, fix=next(fixes))
         return None
 
     def _excess(self) -> TooLarge | None:
@@ -314,8 +317,10 @@ class AppPackages:
 
     def _caps_behind(self, fault: MissingPackage) -> list[str]:
         """A newer version of a package may have a pure wheel, but it hardly does without a compiled one."""
-        named = re.findall(r"([\w-]+)(?:, which)? is compiled", fault.message) or re.findall(r"[\w-]+", fault.message)
-        named = [one for one in named if one not in self._runtime.packages and one not in self._loosened]
+        if not isinstance(fault, UnfitPackage):
+            return []
+        involved = fault.packages[:1] if isinstance(fault, CompiledPackage) else fault.packages
+        named = [one for one in involved if one not in self._runtime.packages and one not in self._loosened]
         return [one for one in named if any(_is_cap(bound) for need in self._bounds(one) for bound in need.specifier)]
 
     def _wanting(self, names: list[str]) -> Package:

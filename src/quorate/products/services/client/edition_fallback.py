@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from quorate.errors import BadScript, CannotRunHere, CohortTooLarge, InvalidField, QuorateError
+from quorate.errors import BadScript, CannotRunHere, CohortTooLarge, Fix, InvalidField
 from quorate.files.file_formatting import printable
 from quorate.files.user_notes import ProgressNote
-from quorate.products.services.client.local_start import TRY_NATIVE, LogShown
+from quorate.products.services.client.local_start import LogShown, NeedsRealLibraries
 from quorate.products.services.client.release_builder import PackedRelease, pack_in_webassembly
-from quorate.products.services.client.rollout import MEND
+from quorate.products.services.client.rollout import BrokenApp
 
 _Result = TypeVar("_Result")
 
@@ -27,9 +27,10 @@ async def attempt_with_fallback(
         return await attempt(app)
     except (BadScript, CannotRunHere, CohortTooLarge, InvalidField) as fault:
         dotenv = getattr(app, "omitted_dotenv", "")
-        _name_omitted_dotenv(fault, dotenv)
+        if isinstance(fault, BrokenApp):  # a correct app may only lack its settings, or need another Python
+            settings = dotenv and f"if the app needs the values in {printable(dotenv)}, pass them with --env or --file"
+            fault.fix = Fix.join("; or ", (settings, getattr(app, "python_advice", ""), fault.advice))
         if isinstance(fault, BadScript):
-            _name_python(fault, getattr(app, "python_advice", ""))
             _name_native_fault(fault, getattr(app, "native_fault", None))
         choice = getattr(app, "choice", None)
         is_about_edition = not isinstance(fault, InvalidField) or fault.field == "edition"
@@ -49,23 +50,11 @@ async def attempt_with_fallback(
             raise fault from None
 
 
-def _name_python(fault: BadScript, advice: str) -> None:
-    """Add the app's Python to the fix of a failed start, because a correct app may only need another."""
-    if advice:
-        fault.fix = fault.fix.replace("correct the app", f"{advice}; or correct the app", 1)
-
-
 def _name_native_fault(fault: BadScript, native_fault: tuple[str, str] | None) -> None:
     """Add why edition 3 has failed to a failure of edition 2, which must not advise that edition again."""
     if native_fault is None:
         return
     cause, fix = native_fault
     fault.message = f"edition 3 failed: {cause}; edition 2 failed too: {fault.message}"
-    fixes = (fix and f"for edition 3, {fix}", "" if fault.fix == TRY_NATIVE else fault.fix)
-    fault.fix = "; or ".join(filter(None, fixes))
-
-
-def _name_omitted_dotenv(fault: QuorateError, path: str) -> None:
-    """Add the omitted file to the fix of a failed start, because a correct app may only lack its settings."""
-    if path and fault.fix == MEND:
-        fault.fix = f"if the app needs the values in {printable(path)}, pass them with --env or --file; or {MEND}"
+    fixes = (fix and f"for edition 3, {fix}", "" if isinstance(fault, NeedsRealLibraries) else fault.advice)
+    fault.fix = Fix.join("; or ", fixes)

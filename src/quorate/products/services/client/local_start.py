@@ -32,6 +32,10 @@ _ABOUT_CODE = re.compile(r"\b(ModuleNotFound|Import|Syntax|Indentation)Error\b")
 _FOR_NATIVE = re.compile(r"ModuleNotFoundError|thread|lacks that name|does not fit this Python")
 
 
+class NeedsRealLibraries(rollout.BrokenApp):
+    """The app does not start in WebAssembly, but may start in edition 3."""
+
+
 class LogShown(Exception):
     """The cause of a BadScript whose traceback the owner has been shown."""
 
@@ -86,11 +90,11 @@ async def find_start_fault(runner: AppRunner, release: Release, state: AppState,
 def explain_start_fault(release: Release, why: str, log: bytes, note: Callable[[str], None]) -> BadScript:
     """Show the log of a failed start, and return the error with the fix."""
     rollout.show_log(log.removesuffix(f"quorate: {why}\n".encode()), note)
-    fix = rollout.MEND
+    said = printable(NO_START + why)
+    fault: BadScript = rollout.BrokenApp(said, field="target", fix=rollout.MEND)
     if needs_database_server(f"{log.decode(errors='replace')}\n{why}"):
-        fix = f"a service cannot reach a database server, so {TO_SQLITE}"
+        fault = BadScript(said, field="target", fix=f"a service cannot reach a database server, so {TO_SQLITE}")
     elif not release.is_native and _FOR_NATIVE.search(why):
-        fix = TRY_NATIVE
-    fault = BadScript(printable(NO_START + why), field="target", fix=fix)
+        fault = NeedsRealLibraries(said, field="target", fix=TRY_NATIVE)
     fault.__cause__ = LogShown()
     return fault

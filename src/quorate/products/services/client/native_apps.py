@@ -13,7 +13,7 @@ from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.projects.python_requests import PYTHON_OF_HARNESS
 from quorate.environments.version_options import VersionOptions
 from quorate.environments.wheels.python_choice import PythonChoice
-from quorate.errors import TooLarge, UserError
+from quorate.errors import TooLarge
 from quorate.model.codec import encode
 from quorate.model.service_release import LOCK_PATH, OWN_WHEELS_FOLDER
 from quorate.model.workspace import PACKAGES
@@ -28,7 +28,6 @@ from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
 from quorate.scripts.steps.locking import lock_packages
 from quorate.scripts.steps.private_packages import refuse_in_service
 
-_LIST_PACKAGE = "list it in requirements.txt"
 _NAME_PYTHON = "write a version into the file .python-version"
 _FOR_HOSTS = {
     "psycopg2": r"psycopg|contrib\.postgres",
@@ -49,14 +48,10 @@ one that some versions of Python lack."""
 
 def pack_native_app(place: AppPlace, app: AppCode, versions: VersionOptions, note: Callable[[str], None]) -> PythonApp:
     """Return the app with its lock and the harness. Raises a UserError, or a WorldError if an index fails."""
-    try:
-        locked = lock_packages(_list_needs(place, app, versions), lambda line: note(_reword(line)))
-    except UserError as fault:
-        fault.message, fault.fix = _reword(fault.message), _reword(fault.fix)
-        raise
+    locked = lock_packages(_list_needs(place, app, versions), note)
     refuse_in_service(locked)
     for line in locked.warnings:
-        note(_reword(line))
+        note(line)
     if (python := locked.python) and python.is_for_pins:
         note(f"choosing Python {python.minor} to fit the versions in {python.place}; for another, {_NAME_PYTHON}")
     for _, line in locked.summary[:1]:
@@ -127,11 +122,3 @@ def _place_own_wheels(locked: LockedPackages) -> dict[str, bytes]:
             fix="remove unused packages from the project's list",
         )
     return files
-
-
-def _reword(line: str) -> str:
-    """Make a note about a job fit an app. The wheels of an app travel in its release, which is encrypted."""
-    line = re.sub(r"\ba job\b", "a service", re.sub(r"\b([Tt]he) job\b", r"\1 app", line))
-    line = re.sub(r"list (it|its package in requirements\.txt or) in a `# /// script` block", _LIST_PACKAGE, line)
-    line = re.sub(r", or put --package .*", "", line)  # only `run` has that option
-    return re.sub(r"; wheels are not sealed", "", line)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Self, cast
@@ -32,7 +31,6 @@ from quorate.execute.engine import COMMAND
 from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.wasm.import_policy import check_program
 from quorate.files.file_formatting import some
-from quorate.files.script_source import PYTHON_2_FIX
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.model.codec import decode, encode
 from quorate.model.program import FIRST_ENGINE, NATIVE
@@ -252,17 +250,6 @@ def packed(
     return app
 
 
-@contextmanager
-def _advise_python_3() -> Iterator[None]:
-    """Replace the advice to choose Python 2, because only `run` has that option."""
-    try:
-        yield
-    except UserError as fault:
-        fault.fix = fault.fix.replace(PYTHON_2_FIX, "port the app to Python 3")
-        raise
-
-
-@_advise_python_3()
 def _pack_python(
     place: AppPlace,
     options: PackOptions,
@@ -390,7 +377,6 @@ def _make_native(release: Release, options: PackOptions) -> tuple[Release, tuple
     return native, (f"{NATIVE}:{native.native_entry}",)
 
 
-@_advise_python_3()
 def _app_at(path: str | os.PathLike[str], public: Sequence[str], note: Callable[[str], None]) -> AppPlace | None:
     """A folder with a first page and Python files can be meant in two ways, so the choice is told."""
     if shows_its_python(Path(path), public):

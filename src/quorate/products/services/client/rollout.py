@@ -51,6 +51,10 @@ LAST_MEMBER_S = 5.0
 """So long the order waits for the last member. If that is later, it takes the pieces from the others."""
 
 
+class BrokenApp(BadScript):
+    """The app does not start or fails its trial, so its fix is to correct the app."""
+
+
 async def prepare(
     members: ServiceMembers,
     release: Digest,
@@ -72,7 +76,7 @@ async def prepare(
                 return
     said = [fault.message for fault in faults if isinstance(fault, BadScript)]
     if believed := next((one for one in said if said.count(one) > record.liars_max), ""):
-        raise BadScript(
+        raise BrokenApp(
             believed, field="target", fix="correct the app; quorate serve --here tests each saved change locally"
         )
     raise members.too_few("have started this version", ready, needed, faults)
@@ -191,7 +195,7 @@ def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None
     lines = [printable(line) for line in shown.lines]
     why = lines[0] if lines else "the trial run of the new version failed"
     if shown.verdict == "failed":
-        raise BadScript(why, field="target", fix=MEND)
+        raise BrokenApp(why, field="target", fix=MEND)
     if shown.verdict == "harmful" and not force:
         cure = next((cure for start, cure in _CURES.items() if why.startswith(start)), KEEP_DATA)
         raise BadScript(
@@ -206,7 +210,7 @@ def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None
 def require_taken(reply: WebReply) -> None:
     """Raises BadScript if the reply to an order says that the release does not start."""
     if reply.status == 422:
-        raise BadScript(printable(reply.body.decode(errors="replace").strip()), field="target", fix=MEND)
+        raise BrokenApp(printable(reply.body.decode(errors="replace").strip()), field="target", fix=MEND)
 
 
 async def ordered(members: ServiceMembers, order: ServiceMessage, release: Digest) -> ConfirmedAnswer:
