@@ -130,7 +130,7 @@ def build_unavailable_error(detail: str, field: str = "ledger") -> errors.Quorat
 
     `field` names the input that a DiskFull error is about.
     """
-    why, _, fix = detail.partition(FIX)
+    why, fix = errors.cause_and_fix(detail)
     if is_about_clock(detail):
         return errors.ClockSkew(f"the ledger is not accepting work: {why}", field="clock", fix=fix)
     fix = "free some disk space on the sequencer's machine, then try again"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from quorate.errors import cause_and_fix
 from quorate.execute.kinds import kind_of
 from quorate.market.offer_book import Listing
 from quorate.market.outlier_filter import TOO_DEAR
@@ -24,18 +25,18 @@ NO_PROVER = "no provider sells proof stark"
 def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Sequence[str]) -> str:
     """The offers that fit can fill `found` places. `rules` has the rule that removed each of the others."""
     counts = Counter(rules)
-    lack, has_fix, fix = _lack(core, found, listings).partition("; fix: ")
-    if counts["engine"] and not has_fix:
-        has_fix, fix = "; fix: ", "request fewer replicas, or wait until all providers run the same engine"
-    if counts["bond"] and not has_fix:
-        has_fix, fix = "; fix: ", _bond_fix(core, listings)
+    lack, fix = cause_and_fix(_lack(core, found, listings))
+    if counts["engine"] and not fix:
+        fix = "request fewer replicas, or wait until all providers run the same engine"
+    if counts["bond"] and not fix:
+        fix = _bond_fix(core, listings)
     providers, operators = len({one.offer.provider for one in listings}), len({one.operator for one in listings})
-    if not has_fix and 0 < found == operators < min(providers, OPERATORS_MIN):
-        has_fix, fix = "; fix: ", advise_on_operators(providers, operators)
+    if not fix and 0 < found == operators < min(providers, OPERATORS_MIN):
+        fix = advise_on_operators(providers, operators)
     dear = counts.pop("price", 0)
     lack += (f", and {dear} for {TOO_DEAR}" if dear else "") + out_of_reach(counts.pop(UNREACHABLE, 0))
     each = ", ".join(f"rule {rule} removed {count}" for rule, count in counts.most_common())
-    return lack + (f" ({each})" if each else "") + has_fix + fix
+    return lack + (f" ({each})" if each else "") + (f"; fix: {fix}" if fix else "")
 
 
 def _bond_fix(core: JobCore, listings: Sequence[Listing]) -> str:

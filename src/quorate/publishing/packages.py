@@ -19,7 +19,7 @@ from quorate.bundle.format import NativeRuntime, Recipe, sha256_of
 from quorate.bundle.job_values import build_lock, find_runtime
 from quorate.client.drafting.lane_choice import prepare_machine
 from quorate.client.package_download import from_peers
-from quorate.errors import MissingPackage, UnsupportedMachine, cause_and_fix
+from quorate.errors import MissingPackage, UnsupportedMachine
 from quorate.execute.machine_memory import memory_available
 from quorate.execute.native import host_requirements
 from quorate.execute.native.install import copy_root_packages, list_root_files
@@ -63,9 +63,8 @@ async def prepare_runtime(
         if choose_own_backend().name == MACHINE and not host_requirements.is_hidden():
             _require_virtual_machine(is_offline=archive is not None)
         elif lack := await prepare_machine(note, is_own=True, on_downloaded=on_downloaded):
-            cause, fix = cause_and_fix(lack)
-            fix = fix or f"run `quorate doctor`, or choose another sandbox with {VARIABLE}"
-            raise UnsupportedMachine(f"nothing was run: {cause}", field="runtime", fix=fix)
+            fix = lack.fix or f"run `quorate doctor`, or choose another sandbox with {VARIABLE}"
+            raise UnsupportedMachine(f"nothing was run: {lack.message}", field="runtime", fix=fix)
     else:
         await _install_webassembly(find_runtime(recipe.runtime), archive, note)
 

@@ -25,6 +25,7 @@ from quorate.errors import (
     Fix,
     MissingPackage,
     QuorateError,
+    UnsupportedMachine,
     UserError,
     WorldError,
     cause_and_fix,
@@ -42,7 +43,7 @@ from quorate.model.units import ROUNDS_MAX, Millis
 from quorate.model.workspace import PACKAGES, RunInput
 from quorate.verify.methods import method_of
 
-ADD_IT = "fix: on each provider, install your release and run quorate runtime add native"
+ADD_IT = "on each provider, install your release and run quorate runtime add native"
 DATA_ON_DISK = (
     "while the job runs, its data sets are stored unsealed on the providers' disks; --runtime python keeps them sealed"
 )
@@ -54,10 +55,10 @@ IMPORTS_MS, SLOW_IMPORTS_MS = 1_000, 5_000
 
 class LanePlace(NamedTuple):
     """Where a job may run. `operators` gives those that offer a draft's program, and a job needs so many `places`.
-    `prepare` gets the native lane ready if that is the user's to do, and returns why it cannot be had, with the fix."""
+    `prepare` gets the native lane ready if that is the user's to do, and returns why it cannot be had."""
 
     operators: Callable[[Draft], Awaitable[set[str]]]
-    prepare: Callable[[], Awaitable[str]]
+    prepare: Callable[[], Awaitable[QuorateError | None]]
     places: int = 1
     is_this_machine: bool = False
 
@@ -70,7 +71,7 @@ class LaneChoice:
         self._lanes = lanes
         self._place = place
         self._offers: dict[tuple[bytes, str], set[str]] = {}
-        self.why_not = ""
+        self.why_not: QuorateError | None = None
 
     async def packing(self) -> Packing:
         """Return the job in the lane and the edition that suit the offers.
@@ -97,12 +98,10 @@ class LaneChoice:
         if lanes.forced_by:
             return await self._forced()
         if hindrance := _hindrance(self._draft):
-            return await self._webassembly_only("{1}; fix: omit --{0}".format(*hindrance))
+            return await self._webassembly_only(UserError(hindrance[1], fix=f"omit --{hindrance[0]}"))
         if lanes.is_anonymous:
-            why = (
-                "the list of its wheels would be public, and could identify you; fix: accept that with --runtime native"
-            )
-            return await self._webassembly_only(why)
+            why = "the list of its wheels would be public, and could identify you"
+            return await self._webassembly_only(UserError(why, fix="accept that with --runtime native"))
         self.why_not = _drawback(self._draft)
         if lanes.native_loss:
             await self._require_no_move()
@@ -133,7 +132,7 @@ class LaneChoice:
         runtime = runtime_of(packing.choices[0][0].digest)
         if runtime and self._lanes.prefers_native:
             one_core = " on one core" if self._draft.resources.cpu_cores > 1 else ""
-            self._lanes.note(f"the script runs in WebAssembly{one_core}, not natively: {self.why_not}")
+            self._lanes.note(f"the script runs in WebAssembly{one_core}, not natively: {self.why_not or ''}")
         if not runtime:
             self._warn_of_native()
         for line in packing.notes:
@@ -162,11 +161,10 @@ class LaneChoice:
             said = f"the script must run natively because of {self._lanes.forced_by}, but {hindrance[1]}"
             raise ContradictoryOptions(said, field=hindrance[0], fix="omit one of them")
         if lack := await self._place.prepare():
-            what, fix = cause_and_fix(lack)
             raise ContradictoryOptions(
-                f"the native runtime cannot run on this machine: {what}",
+                f"the native runtime cannot run on this machine: {lack.message}",
                 field="runtime",
-                fix=fix or "omit --runtime native",
+                fix=lack.fix or "omit --runtime native",
             )
         return await _pack(self._lanes.native)
 
@@ -176,8 +174,8 @@ class LaneChoice:
         await asyncio.gather(*(self._count((one,)) for one in (*lanes.native.probes, *lanes.webassembly.probes)))
         native = await self._count(lanes.native.probes)
         everyone = len(set[str]().union(*self._offers.values()))
-        self.why_not = f"{f'only {native} of {everyone} operators offer' if native else 'no provider offers'} native"
-        self.why_not += f"; {ADD_IT}" if native else f", or a policy forbids it; {ADD_IT}"
+        why = f"only {native} of {everyone} operators offer native"
+        self.why_not = UserError(why if native else "no provider offers native, or a policy forbids it", fix=ADD_IT)
         if everyone and not native:
             return await self._webassembly_only(self.why_not)
         if native < enough_operators(self._place.places, everyone):
@@ -190,22 +188,21 @@ class LaneChoice:
         except UnmetPin:
             raise
         except (MissingPackage, BadScript, WorldError) as fault:
-            self.why_not = str(fault)
+            self.why_not = fault
             with suppress(UserError, WorldError):
                 if await self._count((packing := await _pack(lanes.webassembly)).choices):
                     return packing
             raise
 
-    async def _webassembly_only(self, why_not: str) -> Packing:
+    async def _webassembly_only(self, why_not: QuorateError) -> Packing:
         from quorate.environments.pure.pin_checks import OtherPython
 
         self.why_not = why_not
         try:
             return await _pack(self._lanes.webassembly)
         except OtherPython as fault:
-            why, fix = cause_and_fix(why_not)
-            what = f"{fault.message}; the script needs the runtime native, but {why}"
-            raise UnmetPin(what, field=fault.field, fix="; or ".join(filter(None, (fault.way_out, fix)))) from None
+            what = f"{fault.message}; the script needs the runtime native, but {why_not.message}"
+            raise UnmetPin(what, field=fault.field, fix=Fix.join("; or ", (fault.way_out, why_not.advice))) from None
         except (MissingPackage, BadScript) as fault:
             try:
                 native = await _pack(self._lanes.native)
@@ -279,13 +276,13 @@ def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> 
 
 async def prepare_machine(
     note: Callable[[str], None], *, is_own: bool = False, on_downloaded: Callable[[], None] = lambda: None
-) -> str:
-    """Install the root at its first need. Return why this machine cannot run the lane, with the fix.
+) -> QuorateError | None:
+    """Install the root at its first need. Return why this machine cannot run the lane, or None.
 
     Runs that are the user's own need no namespaces. `install_root` explains `on_downloaded`.
     """
     if lack := host_requirements.lack(is_own=is_own):
-        return lack
+        return _decode_lack(lack)
     from quorate.client.package_download import from_peers
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test_once
@@ -294,23 +291,32 @@ async def prepare_machine(
     try:
         await install_root(NativeStore(), lambda line: note(ProgressNote(line)), from_peers, on_downloaded)
     except (UserError, WorldError) as fault:
-        return str(fault)
-    return await self_test_once(NativeStore())
+        return fault
+    lack = await self_test_once(NativeStore())
+    return _decode_lack(lack) if lack else None
+
+
+def _decode_lack(line: str) -> UnsupportedMachine:
+    """Return the error for a line in which an engine reports that it cannot run."""
+    cause, fix = cause_and_fix(line)
+    return UnsupportedMachine(cause, fix=fix)
 
 
 async def _pack(lane: ScriptLane) -> Packing:
     return await asyncio.to_thread(lane.pack)
 
 
-def _drawback(draft: Draft) -> str:
-    """Why WebAssembly would serve the job better, with the fix."""
+def _drawback(draft: Draft) -> UserError | None:
+    """Return why WebAssembly would serve the job better, or None."""
     if draft.resources.cpu_cores > 1:
-        return ""
+        return None
     if not draft.private:
-        return "a jury can judge a public job only in WebAssembly; fix: do without a jury, with --runtime native"
+        why = "a jury can judge a public job only in WebAssembly"
+        return UserError(why, fix="do without a jury, with --runtime native")
     if (time_ms := processor_ms_of_run(draft)) < SLOW_IMPORTS_MS:
-        return f"a run has only about {time_ms:,} ms, and native imports are slow; fix: insist with --runtime native"
-    return ""
+        why = f"a run has only about {time_ms:,} ms, and native imports are slow"
+        return UserError(why, fix="insist with --runtime native")
+    return None
 
 
 def _hindrance(draft: Draft) -> tuple[str, str] | None:
@@ -330,13 +336,11 @@ def _hindrance(draft: Draft) -> tuple[str, str] | None:
     return None
 
 
-def _needs_native(fault: QuorateError, native: Packing, why_not: str) -> QuorateError:
-    why, fix = cause_and_fix(why_not)
+def _needs_native(fault: QuorateError, native: Packing, why_not: QuorateError) -> QuorateError:
     what = fault.message
     wheels = [wheel for wheel in lock_of(native.choices[0][1]).wheels if wheel.package not in published()[-1].packages]
     compiled = [wheel.package for wheel in wheels if not wheel.file_name.endswith("-any.whl")]
     if isinstance(fault, MissingPackage) and compiled:
         what = f"{next((name for name in native.named if name in compiled), compiled[0])} is compiled"
-    return type(fault)(
-        f"{what}; the script needs the runtime native, but {why}", field=fault.field, fix=fix or fault.advice
-    )
+    what = f"{what}; the script needs the runtime native, but {why_not.message}"
+    return type(fault)(what, field=fault.field, fix=why_not.fix or fault.advice)

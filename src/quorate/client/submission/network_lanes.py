@@ -18,11 +18,12 @@ from quorate.client.submission.submitter import Submitter
 from quorate.errors import (
     CannotRunHere,
     ContradictoryOptions,
+    Fix,
     IdempotencyConflict,
     PeerError,
+    QuorateError,
     UserError,
     WorldError,
-    cause_and_fix,
 )
 from quorate.execute.kinds import kind_of
 from quorate.model.job import JobLimits
@@ -71,14 +72,12 @@ class NetworkLanes:
         kind_of(draft.program).require_options(self._submitter.placer.core(draft))
         lack = await self._prepare(native, lambda line: None)
         if not await self._operators(native) and (lack or await self._operators(draft)):
-            why, fix = cause_and_fix(lack or f"no provider offers it, or a policy forbids it; {ADD_IT}")
+            lack = lack or UserError("no provider offers it, or a policy forbids it", fix=ADD_IT)
             said = (
                 f"the proof method {draft.proof.method} compares the results of providers, but a model needs the "
-                f"runtime native for that: {why}"
+                f"runtime native for that: {lack.message}"
             )
-            raise ContradictoryOptions(
-                said, field="proof", fix=f"use --proof spot, or {fix}" if fix else "use --proof spot"
-            )
+            raise ContradictoryOptions(said, field="proof", fix=Fix.join(", or ", ("use --proof spot", lack.advice)))
         return native
 
     def _as_submitted(self, draft: Draft, lanes: ScriptLanes, key: str) -> Draft | None:
@@ -112,11 +111,11 @@ class NetworkLanes:
                 return {"own"}
         return set()
 
-    async def _prepare(self, draft: Draft, note: Callable[[str], None]) -> str:
+    async def _prepare(self, draft: Draft, note: Callable[[str], None]) -> QuorateError | None:
         from quorate.execute.native.store import NativeStore
 
         if not is_local(str(self._submitter.home)):
-            return ""
+            return None
         was_installed = NativeStore().is_installed()
         if (lack := await prepare_machine(note)) or was_installed:
             return lack
@@ -125,4 +124,4 @@ class NetworkLanes:
             if max([len(await self._operators(probe)) for probe in draft.variants]) >= method_of(draft.proof).places:
                 break
             await asyncio.sleep(LOOK_S)
-        return ""
+        return None

@@ -18,7 +18,16 @@ from quorate.client.drafting.defaults import Fitted
 from quorate.client.job_hook import OnSubmitted, RunsJobs
 from quorate.client.results.array_elements import Element, packed, with_workspace
 from quorate.client.results.result import Result
-from quorate.errors import CohortTooLarge, InvalidField, JobStopped, MatchTimeout, NoDeal, QuotaReached, UnaffordableJob
+from quorate.errors import (
+    CohortTooLarge,
+    InvalidField,
+    JobStopped,
+    MatchTimeout,
+    NoDeal,
+    QuotaReached,
+    UnaffordableJob,
+    cause_and_fix,
+)
 from quorate.model.buying import STOPPABLE
 from quorate.model.codec import decode
 from quorate.model.output import ArrayInput
@@ -73,7 +82,7 @@ async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop
             if not (fresh_starts or following.continues):
                 raise
             if not tries or isinstance(fault, UnaffordableJob):
-                raise _given_up(f"and cannot resume: {fault.message.partition('; fix')[0]}", following) from None
+                raise _given_up(f"and cannot resume: {cause_and_fix(fault.message)[0]}", following) from None
             job = ""
             tries = tries - 1
             await asyncio.sleep(ROOM_PAUSE_S)

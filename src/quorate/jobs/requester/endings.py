@@ -14,8 +14,9 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from quorate.errors import cause_and_fix
 from quorate.jobs.events import Received, Settled, TransactionRefused
-from quorate.jobs.ledger_refusals import FIX, describe_refusal
+from quorate.jobs.ledger_refusals import describe_refusal
 from quorate.jobs.requester import paid_rounds, vouchers
 from quorate.jobs.requester.state import (
     GOODBYE,
@@ -327,7 +328,7 @@ def _add_commonest_refusal(state: JobState, lacking: str) -> str:
     why, count = gone.most_common(1)[0]
     refusal = ascii(why)[1:-1][:140]
     asked = len(_list_all_slots(state))
-    if FIX in refusal and 2 * gone.total() >= asked:
+    if cause_and_fix(refusal)[1] and 2 * gone.total() >= asked:
         return f"{count} of {asked} providers {refusal}"
     return f"{lacking}; {count} {refusal}"
 

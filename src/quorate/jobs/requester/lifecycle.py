@@ -22,8 +22,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeAlias
 
+from quorate.errors import cause_and_fix
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
-from quorate.jobs.ledger_refusals import FIX, describe_refusal, format_refusal
+from quorate.jobs.ledger_refusals import describe_refusal, format_refusal
 from quorate.jobs.requester import enclave_challenges, endings, local_jobs, proofs, rounds, split_votes, vouchers
 from quorate.jobs.requester.state import (
     CancelAsked,
@@ -280,7 +281,7 @@ def _on_escrow_refused(state: JobState, event: JobEvent, now: Millis) -> JobStep
     state = replace(state, stage="matching")
     message = (
         event.detail
-        if FIX in event.detail
+        if cause_and_fix(event.detail)[1]
         else f"the ledger refused the job: {format_refusal(event.status, event.detail)}"
     )
     return endings.give_up(state, now, ending="failed", error=error, detail=message)

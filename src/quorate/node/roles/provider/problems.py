@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from quorate.errors import cause_and_fix
 from quorate.execute.containers.engine import Containers
 from quorate.execute.machine_memory import memory_for_a_guest, round_memory
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.runtimes.published import published
 from quorate.execute.runtimes.store import RuntimeStore
-from quorate.jobs.ledger_refusals import FIX
 from quorate.model.node_problems import NodeProblem
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
@@ -77,5 +77,5 @@ class MachineChecks(NamedTuple):
 
 def _build_runtime_problem(name: str, reason: str, default_fix: str) -> NodeProblem:
     """Return the problem of the runtime `name`. `reason` may end with a fix of its own."""
-    cause, _, fix = reason.partition(FIX)
+    cause, fix = cause_and_fix(reason)
     return NodeProblem("runtime", f"the runtime {name} is installed, but not offered: {cause}", fix or default_fix)

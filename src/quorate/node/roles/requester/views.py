@@ -12,7 +12,6 @@ from quorate import errors
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import list_outvoted_operators, list_setbacks
-from quorate.jobs.ledger_refusals import FIX
 from quorate.jobs.requester import local_jobs
 from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members
@@ -113,7 +112,7 @@ def error_of(state: JobState) -> QuorateError:
     kind = getattr(errors, state.error, None)
     if not (isinstance(kind, type) and issubclass(kind, QuorateError)):
         kind = JobError
-    said, _, fix = state.detail.partition(FIX)
+    said, fix = errors.cause_and_fix(state.detail)
     return kind(said or state.state, field="job", fix=fix or ADVICE.get(state.error, ""))
 
 

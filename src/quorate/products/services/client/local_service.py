@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from quorate.client.drafting.lane_choice import prepare_machine
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import value_digest
-from quorate.errors import CannotRunHere, cause_and_fix
+from quorate.errors import CannotRunHere
 from quorate.hosting.chunked_bodies import put_body
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import put_release, read_release
@@ -80,8 +80,8 @@ class HereService:
         """Makes it the program, and says whether it is a new one. Raises BadScript if it fails its trial."""
         store = self._store
         if release.is_native and (missing := await prepare_machine(progress)):
-            what, fix = cause_and_fix(missing)
-            raise CannotRunHere(f"edition 3 needs the native runtime, but {what}", field="target", fix=fix)
+            said = f"edition 3 needs the native runtime, but {missing.message}"
+            raise CannotRunHere(said, field="target", fix=missing.advice)
         if lack := release.kind != "site" and self._program.runner.lacks(release):
             raise CannotRunHere(lack, field="target")
         async with self._turn:
