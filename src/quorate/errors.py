@@ -14,6 +14,7 @@ import errno
 TYPE_CHECKING = False  # every command loads this file, and `typing` is slow to load
 if TYPE_CHECKING:
     from collections.abc import Iterable
+    from pathlib import PurePath
     from typing import Self
 
 OPTION_OF_FIELD = {
@@ -35,9 +36,7 @@ _OPTION_OF_KEYWORD = OPTION_OF_FIELD | {"files": "file", "dirs": "dir"}
 class Options:
     """Options that a fix advises together. They are named by their keywords in Python.
 
-    Args:
-        *names: Options that are only named.
-        **values: Options with a value. True stands for a switch, and a list for an option that is repeated.
+    `names` are only named. Among `values`, True stands for a switch, and a list for an option that is repeated.
     """
 
     def __init__(self, *names: str, **values: str | int | list[str]) -> None:
@@ -68,23 +67,14 @@ class Options:
 
 
 class Fix:
-    """Advice that consists of texts and options. `str` spells it for Python, and the texts are never changed.
-
-    Args:
-        *parts: The texts, options and other fixes, in their order.
-    """
+    """Advice that consists of texts and options. `str` spells it for Python, and the texts are never changed."""
 
     def __init__(self, *parts: str | Options | Fix) -> None:
         self.parts = parts
 
     @classmethod
     def join(cls, separator: str, parts: Iterable[str | Options | Fix]) -> Fix:
-        """Return the parts that are not empty, with `separator` between them.
-
-        Args:
-            separator: A text such as ", or ".
-            parts: The texts, options and fixes.
-        """
+        """Return the parts that are not empty, with `separator` between them."""
         separated = [each for part in parts if str(part) for each in (separator, part)]
         return cls(*separated[1:])
 
@@ -96,14 +86,11 @@ class Fix:
         return "".join(map(str, self.parts))
 
 
-def quote_word(word: str) -> str:
-    """Quote a word for a shell. An error is one printable line, so other characters become escapes.
-
-    Args:
-        word: The word, such as the name of a file.
-    """
+def quote_word(name: str | PurePath) -> str:
+    """Quote a name for a shell. An error is one printable line, so other characters become escapes."""
     import shlex  # slow to load, and most commands do not fail
 
+    word = str(name)
     if word.isprintable():
         return shlex.quote(word)
     data = word.encode(errors="surrogateescape")
@@ -180,11 +167,7 @@ class QuorateError(Exception):
 
 
 def join_lines(text: str) -> str:
-    """Return the text as one line. Spaces within a line stay, because they may belong to the name of a file.
-
-    Args:
-        text: The text.
-    """
+    """Return the text as one line. Spaces within a line stay, because they may belong to the name of a file."""
     return " ".join(filter(None, map(str.strip, text.expandtabs(1).splitlines())))
 
 

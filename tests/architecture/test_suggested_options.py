@@ -14,7 +14,7 @@ from tests.support.repository import SOURCE
 from quorate.cli.command_tree import app
 from quorate.cli.jobs.bundle_making import require_local_script
 from quorate.cli.options.job_options import JobOptions
-from quorate.errors import UserError
+from quorate.errors import Options, UserError
 
 PLACES = ("environments/**/*.py", "scripts/**/*.py", "publishing/**/*.py", "guest/starter/step_failures.py")
 ELSEWHERE = {
@@ -39,6 +39,8 @@ def list_fixes(path: Path) -> Iterator[str]:
         match node:
             case ast.keyword(arg=str(name), value=value) | ast.Assign(targets=[ast.Name(name)], value=value):
                 yield from [ast.unparse(value)] if re.search("(?i)fix$|^(_skip|nearest)$", name) else ()
+            case ast.Call(func=ast.Name("Options") | ast.Attribute(attr="Options"), keywords=keywords):
+                yield Options(*(keyword.arg for keyword in keywords if keyword.arg)).for_command_line()
             case ast.Call(func=ast.Name("Obstacle")):
                 yield ast.unparse(node)
             case ast.Constant(str(text)):

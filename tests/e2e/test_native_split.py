@@ -62,4 +62,4 @@ def test_a_function_names_the_call_that_differs(
     done = subprocess.run([sys.executable, "sums.py"], cwd=tmp_path, capture_output=True, text=True, timeout=120)
     said = done.stderr.splitlines()[-1]
     assert "JobRejected: the providers disagree: in element 1, line 1 of the returned value differs in the last" in said
-    assert said.endswith("; fix: round first, or same_processor=True")
+    assert said.endswith("; fix: round before writing, or same_processor=True (--same-processor)")

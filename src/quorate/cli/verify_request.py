@@ -44,9 +44,7 @@ class VerifyRequest:
         return read_some(self.file, PROOF_FILE_BYTES_MAX + 1) if is_large else read_receipt(self.file)
 
     def refuse_demands(self) -> None:
-        fix = (
-            f"omit the option, or check the job's proof with quorate verify {quote_word(str(proof_beside(self.file)))}"
-        )
+        fix = f"omit the option, or check the job's proof with quorate verify {quote_word(proof_beside(self.file))}"
         refuse_options(
             [name for name in self.demands.given() if name != "verifier"],
             "this option applies only to a proof, not to a receipt",

@@ -429,11 +429,11 @@ class Client(ProductNamespaces):
         """The view of a split vote with its cause and fix, if this client has the job's keys."""
         if view.detail != DISAGREE:
             return view
-        from quorate.client.results.split_votes import cause_and_fix
+        from quorate.client.results.split_votes import explain_split
 
         try:
             keys = await self._keys(view)
-            cause, fix = await cause_and_fix(await self.receipt(view.job), keys, self.api.get)
+            cause, fix = await explain_split(await self.receipt(view.job), keys, self.api.get)
         except errors.QuorateError:
             return view
         # A provider's text must not pass for the fix.

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.errors import InvalidField, MissingPackage, UnreadableFile
+from quorate.errors import InvalidField, MissingPackage, Options, UnreadableFile
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import DateNote
 
@@ -21,6 +21,8 @@ _LONG_PAUSE = timedelta(days=365)
 _COMMITS_MAX = 300
 _WHOLE_HISTORY = 1_000_000
 _GIVE_DATE = "pass year, month and day: --as-of 2019-03-01"
+
+NEAREST = Options(nearest_versions=True)
 
 
 class UnmetPin(MissingPackage):

@@ -119,5 +119,5 @@ def _refuse_exposed(path: Path, facts: os.stat_result) -> None:
             f"{path} is accessible to other users (mode {stat.S_IMODE(facts.st_mode):04o})",
             field="key",
             limit="mode 0600",
-            fix=f"run chmod 600 {quote_word(str(path))}",
+            fix=f"run chmod 600 {quote_word(path)}",
         )

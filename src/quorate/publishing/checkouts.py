@@ -199,7 +199,7 @@ def _resolve_inside(checkout: Checkout, source: Path, path: str) -> Path:
     else:
         return real
     name = printable(name_of(path))
-    fix = f"if the run may read it, add --file {quote_word(name_of(path))}={quote_word(str(real))}"
+    fix = f"if the run may read it, add --file {quote_word(name_of(path))}={quote_word(real)}"
     raise PolicyRefused(f"the bundle asks for {name}, which {why}", field="from", fix=fix)
 
 

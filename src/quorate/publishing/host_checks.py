@@ -24,7 +24,7 @@ def require_none_sought(steps: Sequence[StepRun], unsent: Sequence[str]) -> None
             sent = Options(dirs=[name]) if name.endswith("/") else Options(files=[name])
             fix = Fix("add ", sent, ", or ", Options(skip_missing=True))
             if name.startswith("../"):
-                fix = "run the command in a directory above it, or add --skip-missing"
+                fix = Fix("run the command in a directory above it, or add ", Options(skip_missing=True))
             raise UnsentFiles(f"a step has looked for {name}, which was not sent to the host", fix=fix)
 
 

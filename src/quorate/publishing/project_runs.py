@@ -42,7 +42,7 @@ from quorate.client.results.array_elements import element_of
 from quorate.client.results.large_files import FolderSource, LargeContent, RunFolderSource, list_contents
 from quorate.client.run_loop import run_until_complete
 from quorate.environments.conda.c_libraries import C_SUFFIXES
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, Options
 from quorate.execute.blocking import run_blocking
 from quorate.execute.engine import Execution, Glimpse, Tail, Task
 from quorate.execute.native.array_elements import move_path
@@ -470,7 +470,8 @@ class Project:
         names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())  # no results
         if folders := [os.path.dirname(name) for name in names if ".git" in Path(name).parts]:
             said = f"the step did not see the history in {folders[0]}, because that would become public"
-            fix = f"add {errors.Options(dirs=folders[0], disclose=folders[0]).for_command_line()} before the program's name"
+            options = Options(dirs=folders[0], disclose=folders[0]).for_command_line()
+            fix = f"add {options} before the program's name"
             self.runner.progress("note", f"{said}; if it needs that, {fix}")
         elif done.exit_code and names:
             said = f"the step did not see {some(names)}, which an earlier run of these steps has written"

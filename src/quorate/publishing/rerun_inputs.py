@@ -156,7 +156,8 @@ def _require_large_inputs(run: RecipeRun, large_folder: Path) -> None:
     if missing := [file for file in run.recipe.large_inputs if file.path not in run.large]:
         names = [name_of(file.path) for file in missing]
         said = printable(f"nothing was run, because these large inputs are not in {large_folder}: {some(names)}")
-        fix = f"get {large_folder / name_large_file(missing[0])} from the author, or add --file {quote_word(names[0])}=PATH"
+        wanted = large_folder / name_large_file(missing[0])
+        fix = f"get {wanted} from the author, or add --file {quote_word(names[0])}=PATH"
         raise errors.UnreadableFile(said, field="file", fix=printable(fix))
 
 

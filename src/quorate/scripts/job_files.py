@@ -168,7 +168,7 @@ def _file(path: str, source: Path, option: str) -> FoundFile:
     except OSError as fault:
         raise _unreadable(source, option, fault) from None
     if stat.S_ISDIR(facts.st_mode):
-        raise InvalidField(f"{source} is a directory", field=option, fix=f"use --dir {quote_word(str(source))}")
+        raise InvalidField(f"{source} is a directory", field=option, fix=f"use --dir {quote_word(source)}")
     if not stat.S_ISREG(facts.st_mode):
         raise InvalidField(f"{source} is a pipe, a socket or a device", field=option, fix="send a regular file")
     _require_name(path, option)

@@ -78,7 +78,7 @@ def test_another_version_is_refused_with_the_line_to_type(tmp_path: Path, monkey
     program.chmod(0o700)
     monkeypatch.setenv("QUORATE_COMETBFT", str(program))
     assert find_engine() == program
-    with pytest.raises(MissingEngine, match=r"has version 0.38.25; fix: run go install .*@v0.40.0"):
+    with pytest.raises(MissingEngine, match=r"has version 0.38.25; fix: go install .*@v0.40.0"):
         find_engine("ml_dsa_65")
     for version in (VERSIONS["ed25519"], "0.38.25+1a2b3c", "0.38.100"):
         program.write_text(f"#!/bin/sh\necho {version}\n")

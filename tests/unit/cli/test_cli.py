@@ -23,7 +23,7 @@ from tests.support.terminal import Cli, Done, cli_for
 from quorate import __version__
 from quorate.api import error_codes
 from quorate.cli import command_tree as cli_tree
-from quorate.errors import AboveCap, PathTooLong
+from quorate.errors import PathTooLong
 
 pytestmark = pytest.mark.slow
 
@@ -363,14 +363,6 @@ def test_a_table_breaks_no_word_on_a_narrow_terminal(columns: int) -> None:
     assert max(len(line) for line in told.splitlines() if "/" not in line) <= columns
     for word in ("unprivileged", "not_dumpable", "parent_death", "privileges", "bytecode:contract"):
         assert word in told
-
-
-def test_the_advice_on_a_job_names_options(run: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(
-        "quorate.node.deployment.control.status",
-        broken(AboveCap("300", field="memory_bytes", fix="lower memory_bytes")),
-    )
-    assert run("localnet", "status").err == "quorate: error: memory-mib: 300; fix: lower --memory-mib\n"
 
 
 def test_ctrl_c_ends_a_loop_of_the_shell() -> None:

@@ -99,7 +99,7 @@ STUDY = {"inputs": {"raw/people.csv": TABLE}, "outputs": {"mean.txt": b"3", "plo
 
 def test_the_standard_output_and_public_inputs_are_searched_unless_disclosed():
     run = {"inputs": {"wave.csv": TABLE[:-30]}, "stdout": TABLE[:-30]}
-    with pytest.raises(PolicyRefused, match=r"standard output repeats .*--withhold wave.csv; .*--disclose stdout"):
+    with pytest.raises(PolicyRefused, match=r"standard output repeats .*--withhold wave.csv\); .*--disclose stdout"):
         check(["raw"], **run)
     assert not check(["raw"], disclosed=["stdout", "./wave.csv"], **run).private
 
@@ -117,7 +117,7 @@ def test_answers_are_saved_and_a_new_output_needs_one():
     assert check(["raw"], select=lambda question, choices: [choices.index("mean.txt")], **STUDY).private == private
     assert check(select=pytest.fail, **STUDY).private == private
     later = STUDY | {"outputs": {"new.txt": b"4"}}
-    with pytest.raises(PolicyRefused, match=r"not decided about new.txt, .*--withhold new.txt; .*--disclose new.txt"):
+    with pytest.raises(PolicyRefused, match=r"not decided about new.txt, .*--withhold new.txt\);.*--disclose new.txt"):
         check(**later)
     check(disclosed=["new.txt"], **later)
     assert check(**later).derived == ("new.txt",)

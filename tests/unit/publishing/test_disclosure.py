@@ -33,7 +33,7 @@ def refusal(*names, disclosed=(), is_named=False, ask=None):
     try:
         require_consent(files, disclosed, ask)
     except PolicyRefused as fault:
-        return str(fault)
+        return f"{fault.field}: {fault.message}; fix: {fault.advice.for_command_line()}"
     return ""
 
 
@@ -116,7 +116,7 @@ def test_only_its_own_name_discloses_a_secret():
 
 def test_an_output_needs_consent_only_if_it_looks_secret():
     outputs = [PublicFile("a.csv", None, b"1", False), PublicFile("stdout", None, SETTINGS.encode(), False)]
-    with pytest.raises(PolicyRefused, match="add --disclose stdout; to keep private, add --withhold stdout"):
+    with pytest.raises(PolicyRefused, match=r"\(--disclose stdout\); to keep private, add .*\(--withhold stdout\)"):
         require_consent(outputs, [], None)
     require_consent(outputs, ["stdout"], None)
 

@@ -96,7 +96,8 @@ def as_large(folder, content):
 def test_rewritten_rows_are_found(form):
     assert refusal(FORMS[form]) == (
         "withhold: clean.csv repeats at least 10 rows of the withheld file people.csv; "
-        "fix: add --withhold clean.csv; if the rows may be public, add --disclose clean.csv"
+        "fix: add withhold=['clean.csv'] (--withhold clean.csv); "
+        "if the rows may be public, add disclose=['clean.csv'] (--disclose clean.csv)"
     )
 
 

@@ -97,7 +97,7 @@ def check_credentials(credentials: Credentials, node: NodeId, now_ms: Millis) ->
     certificate = _read_pem(credentials.certificate_path, "certificate")
     key = TlsKey.from_pem(_read_pem(credentials.key_path, "key"))
     if credentials.key_path.stat().st_mode & 0o077:
-        fix = f"run chmod 600 {quote_word(str(credentials.key_path))}"
+        fix = f"run chmod 600 {quote_word(credentials.key_path)}"
         raise InvalidField(
             "other users of this machine can access the TLS key file", field="key", limit="mode 0600", fix=fix
         )

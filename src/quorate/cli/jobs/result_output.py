@@ -19,9 +19,9 @@ from quorate.cli import products
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.bytecode_output import shown_call
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.terminal import confirmation, render
+from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
-from quorate.client.formatting.run_endings import bad_end, out_of_stack, stopped, with_price
+from quorate.client.formatting.run_endings import bad_end, describe_price, out_of_stack, stopped, with_price
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
@@ -208,9 +208,10 @@ def ended(
         return own or exit_code(error)
     if not own:
         raise error
-    from quorate.cli.main import ended_with
-
-    ended_with(error, confirmation.typed)
+    if price := describe_price(error):
+        render.note_field("paid", price)
+    line = errors.QuorateError(error.message, limit=error.limit, fix=error.advice.for_command_line())
+    render.note(render.printable(f"quorate: error: {line}"))
     return own
 
 

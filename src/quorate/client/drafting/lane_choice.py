@@ -18,7 +18,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, preparation_ms, processor_ms_of_run
 from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
 from quorate.client.results.array_elements import packed, with_workspace
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import (
     BadScript,
     ContradictoryOptions,
@@ -115,7 +115,6 @@ class LaneChoice:
 
     async def _require_no_move(self) -> None:
         """A version that the project names must not move a script that is written for WebAssembly to native."""
-        from quorate.environments.projects.project_files import NEAREST
         from quorate.environments.pure.pin_checks import OtherPython
 
         try:

@@ -41,7 +41,7 @@ class _VotedRuns(NamedTuple):
     logs: tuple[bytes, ...]
 
 
-async def cause_and_fix(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> tuple[str, str]:
+async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> tuple[str, str]:
     """Return the cause of a split vote, and a fix.
 
     It compares the two commonest votes whose results match what their members claimed.

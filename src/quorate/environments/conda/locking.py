@@ -27,8 +27,7 @@ from quorate.environments.conda.requirement import (
 )
 from quorate.environments.conda.stored_answers import answer_question
 from quorate.environments.conda.summary import describe_interpreter, format_day, suggest_date
-from quorate.environments.projects.project_files import NEAREST
-from quorate.environments.version_options import UnmetPin, VersionOptions
+from quorate.environments.version_options import NEAREST, UnmetPin, VersionOptions
 from quorate.errors import Fix, Options, UserError
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote

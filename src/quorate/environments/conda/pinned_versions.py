@@ -10,8 +10,7 @@ from quorate.environments.conda.channel import Build
 from quorate.environments.conda.requirement import PYTHON, R_BASE, UNAVAILABLE_FIX, Requirement
 from quorate.environments.conda.search import OLDEST_R, Search, Wish
 from quorate.environments.conda.system_packages import is_system_package
-from quorate.environments.projects.project_files import NEAREST
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import Fix, MissingPackage
 from quorate.files.file_formatting import some
 from quorate.model.environment_lock import PYTHON_VERSIONS

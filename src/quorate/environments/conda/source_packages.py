@@ -22,8 +22,7 @@ from quorate.environments.conda.requirement import R_BASE, Requirement, r_requir
 from quorate.environments.conda.stored_answers import answer_question
 from quorate.environments.conda.summary import format_day
 from quorate.environments.failed_builds import build_unless_failed, has_failed
-from quorate.environments.projects.project_files import NEAREST
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import Fix, MissingPackage, UserError
 from quorate.execute.blocking import run_blocking
 from quorate.execute.native.editions import NEWEST_EDITION

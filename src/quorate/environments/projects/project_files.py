@@ -22,12 +22,10 @@ from quorate.environments.projects.python_requests import (
     version_files,
 )
 from quorate.environments.version_options import UnmetPin, VersionOptions
-from quorate.errors import Options
 
 if TYPE_CHECKING:
     from quorate.environments.conda.project import CondaProject
 
-NEAREST = Options(nearest_versions=True)
 """How a fix names the option with which pins may give way."""
 COMMAND = "the command"
 """The place of a version of Python that the user has typed."""

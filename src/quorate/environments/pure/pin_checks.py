@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from quorate.environments.projects.lock_files import hashes_in
 from quorate.environments.projects.project import Project, seems_to_limit
-from quorate.environments.projects.project_files import COMMAND, NEAREST, ProjectFiles
+from quorate.environments.projects.project_files import COMMAND, ProjectFiles
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.projects.uv_settings import is_public_index
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import Fix
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.file_formatting import some

@@ -20,12 +20,12 @@ from quorate.environments.projects.inline_metadata import declared, uv_table
 from quorate.environments.projects.known_packages import HEADLESS, OF_OTHER_SYSTEMS
 from quorate.environments.projects.lock_files import LockEntry, LockFile, address_in, hashes_in
 from quorate.environments.projects.project import Project, normalised, seems_to_limit
-from quorate.environments.projects.project_files import NEAREST, ProjectFiles, read_project_lock
+from quorate.environments.projects.project_files import ProjectFiles, read_project_lock
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.projects.uv_settings import current_address
 from quorate.environments.pure.importing_script import Importer
 from quorate.environments.pure.package import allows, name_of
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.environments.wheels.catalog import BEST_MATCH
 from quorate.environments.wheels.uv import root_python
 from quorate.errors import Fix, InvalidField, MissingPackage

@@ -23,10 +23,9 @@ from quorate.environments.projects.known_packages import EDITIONS, HEADLESS, LES
 from quorate.environments.projects.local_pythons import Environment, is_from_index, text_of
 from quorate.environments.projects.own_modules import is_own_module
 from quorate.environments.projects.project import normalised
-from quorate.environments.projects.project_files import NEAREST
 from quorate.environments.pure.installed import files_below, installed, owners_of, with_files
 from quorate.environments.pure.package import Package, described, name_of
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.environments.wheels.declared_packages import DeclaredPackages
 from quorate.errors import Fix, MissingPackage
 from quorate.model.units import MIB

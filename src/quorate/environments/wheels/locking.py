@@ -20,8 +20,7 @@ from quorate.environments.conda.needs import CondaLock
 from quorate.environments.conda.python_names import pypi_name
 from quorate.environments.projects.known_packages import HEADLESS, ONLY_FASTER, WELL_KNOWN
 from quorate.environments.projects.lock_files import hashes_in
-from quorate.environments.projects.project_files import NEAREST
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.environments.wheels.catalog import Catalog, IndexFile, Release
 from quorate.environments.wheels.compiled_sources import CompiledSource, SourceCompiler
 from quorate.environments.wheels.declared_packages import Hashes

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import NamedTuple
 
-from quorate.environments.projects.project_files import COMMAND, NEAREST
+from quorate.environments.projects.project_files import COMMAND
 from quorate.environments.projects.python_requests import PATCHES_MAX, VERSION_FILES, PythonRequest
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.environments.wheels.catalog import Catalog
 from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
 from quorate.environments.wheels.pinned_files import Fit, PinnedFiles

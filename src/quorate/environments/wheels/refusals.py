@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import re
 
-from quorate.environments.projects.project_files import NEAREST
-from quorate.environments.version_options import UnmetPin
+from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.environments.wheels.declared_packages import DeclaredPackages
 from quorate.environments.wheels.uv import minor_of
 from quorate.errors import Fix, MissingPackage

@@ -175,12 +175,12 @@ def test_an_app_deploys_without_a_package_that_cannot_be_locked_unless_it_import
 async def test_an_old_python_stops_and_the_advice_keeps_the_pins(files: dict[str, str], python: str) -> None:
     wheel("flask", {"flask.py": "old"}, version="1.1")
     wheel("flask", {"flask.py": ""}, version=OLDEST["flask"])
-    with pytest.raises(UserError, match="which a service cannot run") as refusal:
+    with pytest.raises(UserError, match="which a job cannot run") as refusal:
         pack({"app.py": "import flask\n" + APP, "requirements.txt": "flask==1.1", **files})
-    assert refusal.value.fix == f"try Python {python} with --nearest-versions"
+    assert refusal.value.advice.for_command_line() == f"try Python {python} with --nearest-versions"
     app, notes = pack({}, NEAREST)
     assert (lock_of(app).python, files_of(app)[".packages/flask.py"]) == (python, b"old")
-    assert f"the app runs on Python {python}, not on" in notes
+    assert f"the job runs on Python {python}, not on" in notes
     assert "asks for" not in (await fail_to_start(app, "AssertionError")).fix
 
 
@@ -286,7 +286,7 @@ def test_the_file_of_a_former_host_does_not_move_a_newer_app(files: dict[str, st
 @pytest.mark.slow
 def test_a_chosen_list_without_a_python_keeps_the_version_files() -> None:
     versions = VersionOptions(packages_from=Path("web.txt").absolute())
-    with pytest.raises(UserError, match="which a service cannot run"):
+    with pytest.raises(UserError, match="which a job cannot run"):
         pack({"app.py": APP, "web.txt": "", "runtime.txt": "python-3.7.9"}, PackOptions(versions=versions))
     assert not ProjectFiles(Path.cwd(), versions).python_requests  # a job reads only the chosen file
     with pytest.raises(UserError, match=r"correct one of them$"):
@@ -296,7 +296,7 @@ def test_a_chosen_list_without_a_python_keeps_the_version_files() -> None:
 
 
 def test_an_app_in_python_2_is_not_given_an_option_of_run() -> None:
-    with pytest.raises(BadScript, match="if this is Python 2, port the app"):
+    with pytest.raises(BadScript, match=r"if this is Python 2, .* port it to Python 3"):
         pack({"app.py": APP + "print 'up'"})
 
 

@@ -8,11 +8,10 @@ from tests.support.scripts import write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.unsent_files import RunAgain
-from quorate.client.functions.call_drafts import _in_python_words
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.environments.projects.local_pythons import activated_python
-from quorate.errors import MissingPackage, UnreadableFile, UnsentFiles
+from quorate.errors import UnreadableFile, UnsentFiles
 from quorate.execute.native import host_requirements
 from quorate.files.user_notes import ImportantNote
 from quorate.model.workspace import RunFile
@@ -92,8 +91,3 @@ def test_only_the_scripts_that_a_step_starts_lose_their_carriage_returns():
 def test_make_without_a_makefile_says_so():
     with pytest.raises(UnreadableFile, match="there is no Makefile in this directory"):
         builder_of(RunRequest(program="make", arguments=["figures"]))
-
-
-def test_a_function_is_told_of_the_option_in_its_own_spelling():
-    with pytest.raises(MissingPackage, match=r"add nearest_versions=True$"), _in_python_words():
-        raise MissingPackage("a pin cannot be met", fix="add --nearest-versions")

@@ -114,7 +114,7 @@ def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
             raise errors.BadEvent(
                 "the event is already signed",
                 field=str(file),
-                fix=f"send it with quorate event send {quote_word(str(file))}",
+                fix=f"send it with quorate event send {quote_word(file)}",
             )
         if did:
             raise errors.ContradictoryOptions(

@@ -162,7 +162,7 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
             "the file has changed since it was signed" if signatures_path(file).exists() else "the file is not signed"
         )
         raise errors.TooFewSignatures(
-            said, field=str(file), fix=f"run quorate policy sign {quote_word(str(file))} --as AUTHORITY"
+            said, field=str(file), fix=f"run quorate policy sign {quote_word(file)} --as AUTHORITY"
         )
     warnings = warnings_of(reviewed(content, str(file))) if isinstance(content, Policy) else []
     foreground.on_interruption("interrupted; run the command again: publishing the same document twice does no harm")

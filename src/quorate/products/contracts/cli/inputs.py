@@ -59,11 +59,8 @@ def read_program(file: Path) -> tuple[bytes, dict[int, Line]]:
 def require_compiled(file: Path, data: bytes) -> None:
     """Raise BadContract, with the command that compiles it, if the file is a source in Rust or C."""
     if file.suffix in _COMPILERS and not data.startswith((MAGIC, WASM_MAGIC)):
-        module = file.with_suffix(".wasm")
-        typed = quote_word(str(module))
-        fix = (
-            f"run {_COMPILERS[file.suffix]} {quote_word(str(file))} -o {typed}, and then quorate contract build {typed}"
-        )
+        module = quote_word(file.with_suffix(".wasm"))
+        fix = f"run {_COMPILERS[file.suffix]} {quote_word(file)} -o {module}, and then quorate contract build {module}"
         raise BadContract(f"{file} must be compiled first", field="file", fix=fix)
 
 
@@ -78,7 +75,7 @@ def verified(program: bytes, file: Path) -> VerifiedContract:
             f"{file} is WebAssembly, and this command reads only bytecode",
             field="file",
             limit="a bytecode contract",
-            fix=f"pass a source in Python, or see the cycles of a call with quorate contract run {quote_word(str(file))}",
+            fix=f"pass a source in Python, or see the cycles of a call with quorate contract run {quote_word(file)}",
         )
     return load(program)
 

@@ -127,7 +127,7 @@ def serve(
         raise errors.InvalidField(
             "a service on the network needs a name",
             field="name",
-            fix=f"run quorate serve {quote_word(str(target))} --name NAME, or pass --here",
+            fix=f"run quorate serve {quote_word(target)} --name NAME, or pass --here",
         )
     from quorate.products.services.client.hosting_options import require_service_name
     from quorate.products.services.client.release_builder import packed
