@@ -60,6 +60,7 @@ DECODERS = {
         "execute/functions/model_install.py",
         "execute/machine/agent.py",
         "execute/native/install.py",
+        "execute/sandbox/backend.py",
         "node/roles/provider/functions.py",
         "node/roles/provider/problems.py",
     },

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, cause_and_fix
 from quorate.execute import landlock
 from quorate.execute.runtimes.folder import find_runtimes_folder
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM, diagnose_system_bubblewrap, find_bubblewrap
@@ -67,7 +67,7 @@ def _choose_by_machine(runtimes: str | None) -> OwnBackend:
         return OwnBackend(MACHINE, fault)
     if not (fault := diagnose_user_namespaces() or diagnose_overlay(find_runtimes_folder())):
         return OwnBackend(NAMESPACES)
-    reason = fault.partition("; fix")[0]
+    reason, _ = cause_and_fix(fault)
     return OwnBackend(TRACER, reason) if can_trace() else OwnBackend(MACHINE, f"{reason}, and so is ptrace")
 
 
