@@ -273,6 +273,7 @@ class Entry(NamedTuple):
         if not isinstance(self.node, ast.ClassDef):
             return []
         found = [Entry(f"{self.name}.{node.name}", self.module, node) for node in self.node.body if is_public(node)]
+        found = [entry for entry in found if ".setter" not in "".join(map(ast.unparse, entry.node.decorator_list))]
         if self.node.name == "Client":
             found += require_entry("quorate.client.products", "ProductNamespaces")._replace(name=self.name).members
         return [member for member in found if INTERNAL not in member.docstring]

@@ -109,7 +109,7 @@ class QuorateError(Exception):
         fix: What to do about it. Default: empty.
 
     Attributes:
-        advice: The fix with its options as data. `fix` is its text.
+        advice: The fix with its options as data. `fix` is its text, and `advice.for_command_line()` has only flags.
         retry_after_s: How many seconds to wait before trying again, or 0 if that is unknown.
         failed_job: The id of the job on a network whose failure this error reports, or empty.
         paid_micro: What that job has cost, in micro-credits, or None if it is not settled yet.

@@ -141,7 +141,7 @@ def test_a_question_about_many_rows_fits_on_ten_lines(add: Add, monkeypatch: pyt
     with pytest.raises(UnclearTable) as stop:
         add(lines)
     assert add(lines, **describe_choices(stop.value)["choices"][1]["options"]) == sum(range(300))
-    assert stop.value.fix.startswith("pass --totals keep to count every row, or --json")
+    assert stop.value.advice.for_command_line().startswith("pass --totals keep to count every row, or --json")
     assert len(str(stop.value)) < 780
     shown: list[str] = []
     monkeypatch.setattr(confirmation, "choose", lambda question, answers: shown.extend([question, *answers]))

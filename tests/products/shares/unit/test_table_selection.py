@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from quorate.cli.jobs.script_arguments import divided
-from quorate.cli.jobs.table_questions import describe_choices
 from quorate.cli.main import main
 from quorate.cli.terminal import confirmation
 from quorate.errors import BadTable, InvalidField
@@ -126,8 +125,7 @@ def test_named_rows_of_a_second_table_need_their_header() -> None:
 def test_choices_are_keywords_in_python_and_quoted_flags_in_the_shell() -> None:
     doubt = UnclearTable("unclear", field="t", choices=[Choice({"sheet": "-Ada's $fuel"}, "read it")])
     assert """sheet="-Ada's $fuel\"""" in str(doubt)
-    describe_choices(doubt)
-    assert shlex.split(doubt.fix) == ["pass", "--sheet=-Ada's $fuel", "to", "read", "it"]
+    assert shlex.split(doubt.advice.for_command_line()) == ["pass", "--sheet=-Ada's $fuel", "to", "read", "it"]
 
 
 def test_the_arguments_in_json_settle_the_doubt(capsys: pytest.CaptureFixture[str]) -> None:
