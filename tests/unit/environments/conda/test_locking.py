@@ -219,7 +219,7 @@ def test_takes_a_version_without_a_wheel_and_keeps_the_pins_of_what_it_brings(pr
 
 def test_a_pin_gives_way_only_on_request_and_then_to_the_nearest_version(project):
     project.declare("python=3.8.5", "pandas=1.0.2")
-    with pytest.raises(UnmetPin, match=r"has no Python 3\.8\.5; it has 3\.8\.6, .* --nearest-versions"):
+    with pytest.raises(UnmetPin, match=r"has no Python 3\.8\.5; it has 3\.8\.6, .* nearest_versions=True"):
         project.lock_python()
     lock = project.lock_python(nearest=True)
     assert (lock.python, lock.distributions) == ("3.8.6", {"pandas": "1.0.1"})
