@@ -57,7 +57,7 @@ class Decision(NamedTuple):
         """Return the sentence that tells a checker what to do now."""
         if self.entry:
             return f"send {self.path} to the analyst" if self.path else "the release is recorded"
-        command = f"quorate request release {quote_word(self.path)}"
+        command = f"quorate request release {quote_word(str(self.path))}"
         if not self.missing:
             return f"nothing is released yet; return the file to the owner, who finishes with: {command}"
         needed = "1 more checker" if self.missing == 1 else f"{self.missing} more checkers"
