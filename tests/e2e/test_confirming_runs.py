@@ -57,7 +57,7 @@ def test_a_result_that_depends_on_unread_files_is_that_of_a_reader_and_the_autho
     value = "os.fstat(file.fileno()).st_ino, object()"
     source = f"import os\nwith open('seen.txt', 'w') as file:\n    print({value}, file=file)"
     write({"a.py": source, "b.sh": "cat seen.txt > copy.txt", **UNREAD})
-    assert "the bundle holds a second run" in read_field(author.publish("a.py --then b.sh"), "note")
+    assert "the bundle holds a later run" in read_field(author.publish("a.py --then b.sh"), "note")
     assert not read_bundle("in/notes/")
     assert read_bundle("out/") == dict.fromkeys(("seen.txt", "copy.txt"), Path("seen.txt").read_bytes())
     author.require_same_rerun()

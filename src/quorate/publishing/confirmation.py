@@ -1,17 +1,16 @@
 """Confirms the steps of a project run: it runs each exactly as a reader will, and compares the bytes.
 
-The step's probes (`probes.py`) run at the same time. Both are remembered once they have passed.
+The probes (`probes.py`) follow once all steps are confirmed. Both are remembered once they have passed.
 """
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import NamedTuple, get_args
+from typing import NamedTuple, TypeVar, get_args
 
 import msgspec
 from msgspec.structs import replace
@@ -30,6 +29,7 @@ from quorate.execute.native.package_builds import list_recipes
 from quorate.execute.native.program import lock_of
 from quorate.execute.native.step_chain import StepChain, list_outputs, list_recorded, read_tree
 from quorate.execute.native.store import NativeStore
+from quorate.execute.packages.cache import for_each
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.model.large_files import LargeFile
@@ -39,7 +39,7 @@ from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.probes import Finding, Probe, judge_probe, list_probes, require_reproduced
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_runs import ProjectRun, cancel_all
+from quorate.publishing.project_runs import ProjectRun
 from quorate.publishing.recipe_runs import RecipeRun, draft_run
 from quorate.publishing.step_results import StepInputs, StepRun
 
@@ -69,8 +69,9 @@ class Verdict(NamedTuple):
 
     mismatch: Mismatch | None
     reproduced: frozenset[str]
-    earlier_results: frozenset[str]
-    unprobed: frozenset[str]
+    is_confirmed: bool = False
+    earlier_results: frozenset[str] = frozenset()
+    unprobed: frozenset[str] = frozenset()
 
 
 class _Confirmation(NamedTuple):
@@ -78,6 +79,9 @@ class _Confirmation(NamedTuple):
     step_index: int
     step: StepRun
     task: Task
+
+
+_Check = TypeVar("_Check", _Confirmation, Probe)
 
 
 class _StepFiles(FolderSource):
@@ -89,45 +93,25 @@ class _StepFiles(FolderSource):
         return self._locate(file)
 
 
-class EarlyRuns:
-    """Confirmations that ran beside the first runs of their steps, on a guess at the recipe.
-
-    One counts only if its task turns out to be exactly that of the real recipe.
-    """
-
-    def __init__(self) -> None:
-        self._ended: dict[bytes, tuple[Execution, Path]] = {}
-
-    async def run_next_step(self, run: ProjectRun, recipe: RecipeRun, engine: NativeScripts, folder: str) -> None:
-        """Run the step that follows those of `run`, as a reader of `recipe` would."""
-        chain = StepChain(replace(build_task(draft_run(recipe)), result_folder=folder))
-        for step in run.steps:
-            chain.add_step(step.result.done, step.locate)
-        task = replace(chain.prepare_step(), id=b"early", result_folder=chain.make_step_folder())
-        self._ended[self._identify(task)] = await engine.run(task), Path(task.result_folder)
-
-    def take(self, task: Task) -> tuple[Execution, Path] | None:
-        ended = self._ended.pop(self._identify(task), None) if self._ended else None
-        return ended if ended and ended[0].status is RunStatus.SUCCESS else None
-
-    @staticmethod
-    def _identify(task: Task) -> bytes:
-        limits = (task.limits.memory_bytes, task.limits.cpu_cores, task.limits.disk_bytes)
-        return digest(
-            "early run",
-            msgspec.msgpack.encode(
-                (task.digest, task.entry, task.args, task.stdin, task.workspace, task.local_files, limits)
-            ),
-        )
-
-
 class StepChecker:
     """Confirms and probes steps, several at once if the machine has room. Large results wait near `destination`."""
 
     def __init__(self, destination: Path, progress: Progress) -> None:
-        self.early = EarlyRuns()
+        self.spare_runs: dict[bytes, tuple[Execution, Path]] = {}
+        """Successful runs as a reader that have confirmed nothing yet. Each stands for a run of exactly its task."""
         self._destination = destination
         self._progress = progress
+        self._turn = "a second time"
+
+    async def run_early(self, run: ProjectRun, recipe: RecipeRun, engine: NativeScripts, folder: str) -> None:
+        """Run the step that follows those of `run` as a reader would, on a guess at the `recipe`."""
+        chain = StepChain(replace(build_task(draft_run(recipe)), result_folder=folder))
+        for step in run.steps:
+            chain.add_step(step.result.done, step.locate)
+        task = replace(chain.prepare_step(), id=b"early", result_folder=chain.make_step_folder())
+        done = await engine.run(task)
+        if done.status is RunStatus.SUCCESS:
+            self.spare_runs[_identify(task)] = done, Path(task.result_folder)
 
     async def check(self, run: ProjectRun, recipe: RecipeRun, record: ProjectRecord) -> Verdict:
         """Check those steps of `run` that need it. `recipe` is what the bundle will hold.
@@ -136,42 +120,81 @@ class StepChecker:
         """
         draft = draft_run(recipe)
         await _confirm_builds(draft, run.place, self._progress)
-        published = {file.path for file in recipe.recipe.inputs}
-        probes = [probe for step in _choose_probed_steps(run) for probe in list_probes(run, step, published)]
+        with contextlib.closing(LocalResultFolder(self._destination)) as folder:
+            chain = StepChain(replace(build_task(draft), result_folder=str(folder.path)))
+            verdict = await self._confirm(run, draft, chain, record)
+            if verdict.mismatch or verdict.reproduced:
+                return verdict
+            return await self._probe(run, draft, chain, record)
+
+    async def _confirm(self, run: ProjectRun, draft: Draft, chain: StepChain, record: ProjectRecord) -> Verdict:
+        mismatches: list[Mismatch] = []
+        reproduced: set[str] = set()
+
+        def judge(check: _Confirmation, done: Execution, folder: Path) -> None:
+            describe_execution(done, check.task.limits.run_ms)  # it raises an error if this machine has failed
+            if paths := _list_reproduced(run, check, done):
+                reproduced.update(paths)
+            elif mismatch := _compare(check, done, folder):
+                mismatches.append(mismatch)
+            else:
+                record.state.checks.append(check.key)
+                record.save()
+                return
+            # It may yet confirm a run without the old results, but its large files will be gone by then.
+            if done.status is RunStatus.SUCCESS and LargeFile not in map(type, list_outputs(done).values()):
+                self.spare_runs[_identify(check.task)] = done, folder
+
+        due = []
+        for check in _list_confirmations(run, chain):
+            if check.key in record.state.checks:
+                continue
+            if self.spare_runs and (spare := self.spare_runs.pop(_identify(check.task), None)):
+                judge(check, *spare)
+            else:
+                due.append(check)
+        if due:
+            subject = "it" if len(due) == len(run.steps) else some([*dict.fromkeys(one.step.name for one in due)])
+            self._progress("again", f"running {subject} {self._turn}, to check that it produces the same bytes")
+            await _run_checks(due, draft, run.place, chain, judge)
+        self._turn = "once more"
+        return Verdict(min(mismatches, key=lambda one: one.step_index, default=None), frozenset(reproduced))
+
+    async def _probe(self, run: ProjectRun, draft: Draft, chain: StepChain, record: ProjectRecord) -> Verdict:
         passed = record.state.checks
         reproduced: set[str] = set()
-        mismatches = []
-        async with contextlib.AsyncExitStack() as stack:
-            folder = stack.enter_context(contextlib.closing(LocalResultFolder(self._destination)))
-            chain = StepChain(replace(build_task(draft), result_folder=str(folder.path)))
-            due: list[_Confirmation | Probe] = [one for one in _list_confirmations(run, chain) if one.key not in passed]
-            ended = {one.key: early for one in due if (early := self.early.take(one.task))}
-            due += [one for one in probes if not any(_mark(one.key, word) in passed for word in get_args(Finding))]
-            running = {}
-            if started := [one for one in due if one.key not in ended]:
-                _announce(started, len(run.steps), self._progress)
-                slots = count_slots(recipe.recipe.limits.cores, recipe.recipe.limits.memory_bytes)
-                engine = await stack.enter_async_context(open_native_engine(draft, slots, run.place))
-                turns = asyncio.Semaphore(engine.slots)  # a task that waits in the engine holds open files
-                running = {id(one): asyncio.ensure_future(_run(engine, one.task, chain, turns)) for one in started}
-                stack.push_async_callback(cancel_all, running.values())
-            for one in due:
-                done, place = ended.get(one.key) or await running[id(one)]
-                if isinstance(one, _Confirmation) or done.failure:
-                    describe_execution(done, one.task.limits.run_ms)  # it raises an error if this machine has failed
-                found = judge_probe(run, one, done) if isinstance(one, Probe) else _judge(run, one, done, place)
-                if isinstance(found, Mismatch):
-                    mismatches.append(found)
-                elif isinstance(found, list):
-                    reproduced.update(found)
-                else:
-                    passed.append(_mark(one.key, found) if found else one.key)
-                    record.save()
+
+        def judge(probe: Probe, done: Execution, folder: Path) -> None:
+            if done.failure:
+                describe_execution(done, probe.task.limits.run_ms)
+            found = judge_probe(run, probe, done)
+            if isinstance(found, list):
+                reproduced.update(found)
+                # The steps now start over without these files, and this one need not compute them a second time.
+                inputs = StepInputs(probe.task, {})
+                record.store(inputs.entry_name, inputs.describe_result(done))
+            else:
+                passed.append(_mark(probe.key, found))
+                record.save()
+
+        published = read_tree(build_task(draft)).files
+        probes = [probe for step in _choose_probed_steps(run) for probe in list_probes(run, step, published)]
+        if due := [one for one in probes if not any(_mark(one.key, word) in passed for word in get_args(Finding))]:
+            hidden = sorted({name_of(path) for one in due for path in one.choice.files or [one.choice.folder]})
+            said = f"checking with {plural(len(due), 'further start')} that these inputs are no old results"
+            self._progress("again", f"{said}: {some(hidden, 3)}")
+            await _run_checks(due, draft, run.place, chain, judge)
         earlier, unknown = (
             frozenset(path for one in probes if _mark(one.key, word) in passed for path in one.choice.files)
             for word in ("earlier result", "unknown")
         )
-        return Verdict(next(iter(mismatches), None), frozenset(reproduced), earlier, unknown - earlier)
+        return Verdict(None, frozenset(reproduced), True, earlier, unknown - earlier)
+
+
+def _identify(task: Task) -> bytes:
+    limits = (task.limits.memory_bytes, task.limits.cpu_cores, task.limits.disk_bytes)
+    given = (task.digest, task.entry, task.args, task.stdin, task.workspace, task.local_files, limits)
+    return digest("early run", msgspec.msgpack.encode(given))
 
 
 async def _confirm_builds(draft: Draft, place: Place, progress: Progress) -> None:
@@ -206,10 +229,22 @@ def _list_confirmations(run: ProjectRun, chain: StepChain) -> Iterator[_Confirma
         chain.add_step(step.result.done, step.locate)
 
 
-async def _run(engine: NativeScripts, task: Task, chain: StepChain, turns: asyncio.Semaphore) -> tuple[Execution, Path]:
-    folder = chain.make_step_folder()
-    async with turns:
-        return await engine.run(replace(task, id=os.urandom(16), result_folder=folder)), Path(folder)
+async def _run_checks(
+    due: Sequence[_Check],
+    draft: Draft,
+    place: Place,
+    chain: StepChain,
+    judge: Callable[[_Check, Execution, Path], None],
+) -> None:
+    """Run the checks, and give `judge` each end with the folder of its large files."""
+
+    async def run(check: _Check) -> None:
+        task = replace(check.task, id=os.urandom(16), result_folder=chain.make_step_folder())
+        judge(check, await engine.run(task), Path(task.result_folder))
+
+    slots = count_slots(draft.resources.cpu_cores, draft.limits.memory_bytes)
+    async with open_native_engine(draft, slots, place) as engine:
+        await for_each(due, run, min(len(due), engine.slots))
 
 
 def _mark(key: bytes, finding: str) -> bytes:
@@ -217,27 +252,12 @@ def _mark(key: bytes, finding: str) -> bytes:
     return digest("probe finding", key, finding.encode())
 
 
-def _announce(started: Collection[_Confirmation | Probe], step_count: int, progress: Progress) -> None:
-    names = [one.step.name for one in started if isinstance(one, _Confirmation)]
-    choices = [one.choice for one in started if isinstance(one, Probe)]
-    hidden = sorted({name_of(path) for choice in choices for path in choice.files or [choice.folder]})
-    parts = []
-    if names:
-        subject = "it" if len(names) == step_count else some([*dict.fromkeys(names)])
-        parts.append(f"running {subject} a second time, to check that it produces the same bytes")
-    if hidden:
-        parts.append(f"checking that these inputs are no old results: {some(hidden, 3)}")
-    progress("again", "; ".join(parts))
-
-
-def _judge(run: ProjectRun, check: _Confirmation, done: Execution, folder: Path) -> Mismatch | list[str] | None:
-    """Return how a confirmation differs, or the user's files that it lacked and then wrote with the same bytes."""
+def _list_reproduced(run: ProjectRun, check: _Confirmation, done: Execution) -> list[str]:
+    """Return the user's files that a confirmation lacked and then wrote. Raises PolicyRefused if their bytes differ."""
     step = check.step
     absent = (step.tree.files.keys() & run.view.sources.keys()) - read_tree(check.task).files.keys()
     written = (list_outputs(done).keys() & absent) - list_outputs(step.result.done).keys()
-    if written and done.status is RunStatus.SUCCESS:
-        return require_reproduced(step, sorted(written), done)
-    return _compare(check, done, folder)
+    return require_reproduced(step, sorted(written), done) if done.status is RunStatus.SUCCESS else []
 
 
 def _compare(check: _Confirmation, done: Execution, folder: Path) -> Mismatch | None:

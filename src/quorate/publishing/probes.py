@@ -1,6 +1,7 @@
 """Tells the data of a step from its old results, which no passive rule can do.
 
-A *probe* hides inputs from a step, and sees whether the step then writes them.
+What a run has written is hidden all at once from its confirmation. For the other inputs, a *probe* hides some from a
+step, and sees whether the step then writes them.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from quorate.client.results.array_elements import element_of
 from quorate.crypto.digests import digest
 from quorate.execute.engine import Execution, Task
 from quorate.execute.native.edition_starter import settings_of
-from quorate.execute.native.step_chain import list_outputs, list_recorded, with_tree
+from quorate.execute.native.step_chain import JobTree, list_outputs, list_recorded, with_tree
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.model.large_files import LargeFile, LocalFile
@@ -57,6 +58,42 @@ class Probe(NamedTuple):
     choice: _Choice
 
 
+def list_old_results(run: ProjectRun) -> set[str]:
+    """Return the user's files that the run has replaced, unless they are named or an earlier step has read them."""
+    files = run.view.tree.files
+    kept = set(run.view.named)
+    old: set[str] = set()
+    for step in run.steps:
+        outputs = step.outputs
+        # Without a log to which the step has appended, the confirmation would differ for certain.
+        kept.update(path for path in step.inputs if _is_extended(files.get(path), outputs.get(path)))
+        old |= (outputs.keys() & files.keys()) - kept
+        kept |= step.inputs
+    return old
+
+
+def assume_absent(run: ProjectRun, old: set[str]) -> ProjectRun:
+    """Return the run as if it had given the same bytes without its `old` results. Only a confirmation can show that."""
+    view = run.view._replace(tree=_hide_files(run.view.tree, old))
+    steps = []
+    for step in run.steps:
+        read = {path: state for path, state in step.result.read.items() if path not in old}
+        tested = {path: state for path, state in step.result.tested.items() if path not in old}
+        result = replace(step.result, read=read, tested=tested)
+        steps.append(step._replace(tree=_hide_files(step.tree, old), result=result, inputs=step.inputs - old))
+        old = old - step.outputs.keys()  # the later steps have read the new files
+    return run._replace(view=view, steps=tuple(steps))
+
+
+def _hide_files(tree: JobTree, paths: Collection[str]) -> JobTree:
+    """Return the tree without these files. Their folders stay, because a step may write them there."""
+    return tree.without(paths)._replace(folders=tree.folders | list_parents(paths))
+
+
+def _is_extended(old: object, new: object) -> bool:
+    return isinstance(old, bytes) and isinstance(new, bytes) and new != old and new.startswith(old)
+
+
 def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> Iterator[Probe]:
     """Yield the probes of the `published` files that the step has read, tested or listed, except named ones."""
     tree = step.tree
@@ -82,9 +119,9 @@ def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> I
     for choice in choices:
         hidden, _, folder = choice
         given = (settings.steps, step.task.args, code, folder, [(path, states[path]) for path in hidden])
-        entries = {*tree.files, *tree.folders, *list_parents(hidden)}
-        gone = {*hidden, *(path for path in entries if folder and f"{path}/".startswith(f"{folder}/"))}
-        without = tree.without(gone)._replace(folders=(tree.folders | list_parents(hidden)) - gone)
+        without = _hide_files(tree, hidden)
+        gone = {path for path in (*tree.files, *without.folders) if folder and f"{path}/".startswith(f"{folder}/")}
+        without = without.without(gone)._replace(folders=without.folders - gone)
         task = with_tree(replace(step.task, limits=limits, is_observed=True), without, settings)
         # A new file may be the raw data for whose lack an earlier probe has failed.
         key = digest("probe", msgspec.msgpack.encode((given, sorted(tree.files)), order="deterministic"))
@@ -111,7 +148,10 @@ def _choose_folders(run: ProjectRun, step: StepRun, suspects: list[str]) -> list
     originals = {*run.view.tree.folders, *list_parents([*run.view.tree.files, *run.view.tree.folders])}
     idle = (step.result.used & originals) - active - list_parents(step.result.used) - run.view.named
     idle -= set(step.result.list_matches(idle))
-    inner = [one for one in (*sorted(idle), *map(os.path.dirname, suspects)) if one not in needed]
+    # A folder that is only a part of the path of an input cannot have been such a sign.
+    noticed = {*step.result.examined, *step.result.list_matches(originals)} - needed
+    filled = (os.path.dirname(path) for path in suspects if not noticed.isdisjoint(list_parents([path])))
+    inner = [one for one in (*sorted(idle), *filled) if one not in needed]
     tops = [min({one, *list_parents([one])} - needed, key=len) for one in inner]
     folders = [*dict.fromkeys(one for pair in zip(inner, tops, strict=True) for one in pair)]
     return [
@@ -211,7 +251,7 @@ def _has_gone_another_way(run: ProjectRun, step: StepRun, done: Execution) -> bo
         return True
     assert run.draft.origin is not None
     checked = RunRecord(
-        replace(run.draft.origin, skips_missing=False),
+        replace(run.draft.origin, skips_missing=False, sent=(*run.draft.origin.sent, *run.view.sources)),
         [element_of(0, str(done.status), done.exit_code, done.output, done.files)],
     )
     return bool(checked.unsent())

@@ -28,6 +28,7 @@ from quorate.bundle.format import (
 )
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
+from quorate.bundle.startup_code import read_start
 from quorate.client.draft import Draft
 from quorate.client.local.local_run import core_here
 from quorate.client.local.machine_limits import count_slots
@@ -67,6 +68,7 @@ from quorate.publishing.making import (
 from quorate.publishing.needed_limits import choose_limits
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.open_editions import warn_of_open_edition
+from quorate.publishing.probes import assume_absent, list_old_results
 from quorate.publishing.processors import name_used_sandbox, recall_instructions
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import LastBundle, ProjectRecord
@@ -75,8 +77,9 @@ from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun,
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
 from quorate.publishing.version_changes import list_version_changes
-from quorate.publishing.withholding import require_no_secret_settings
-from quorate.publishing.writing import FormatAdditions
+from quorate.publishing.withholding import require_no_secret_settings, withhold
+from quorate.publishing.writing import FormatAdditions, require_acceptable_recipe
+from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.private_packages import refuse_in_bundle
 
@@ -115,12 +118,23 @@ class ProjectBundleMaker(BundleMaker):
         def on_drafted(draft: Draft) -> None:
             refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
             run = read_run(JobParts(core_here(draft), draft.module, draft.input))
-            require_no_secret_settings(run)
+            self._require_publishable_options(run)
             warn_of_open_edition(run.recipe, self._progress)
             choices.on_drafted(draft)
 
         excluded = (*choices.excluded, Path(SAVED_COMMAND_FILE), self._path, locate_large_folder(self._path))
         return choices._replace(excluded=excluded, on_drafted=on_drafted, beside_step=self._confirm_early)
+
+    def _require_publishable_options(self, run: RecipeRun) -> None:
+        """Raise a UserError if no run of these steps could be published, whichever other files it reads."""
+        scripts = {step.path for step in read_start(run.recipe).steps}
+        inputs = tuple(file for file in run.recipe.inputs if file.path in scripts or not is_users_file(file.path))
+        run = dataclasses.replace(run, recipe=replace(run.recipe, inputs=inputs))
+        tops = tuple(f"{placed(name)[0]}/".lstrip("/") for name in self._withheld)
+        private = [path for path in scripts & run.files.keys() if f"{path}/".startswith(tops)]
+        run = withhold(run, dict.fromkeys(private, ""), has_named_seed=True)
+        require_no_secret_settings(run)
+        require_acceptable_recipe(run)
 
     async def _confirm_early(self, run: ProjectRun, record: ProjectRecord, engine: NativeScripts, folder: str) -> None:
         """Confirm a step beside its first run, on the last bundle's list of files, which an edit rarely changes."""
@@ -141,7 +155,7 @@ class ProjectBundleMaker(BundleMaker):
                     run_ms=run.draft.limits.run_ms,
                     fuel=run.draft.limits.fuel,
                 )
-                await self._checker.early.run_next_step(run, recipe.with_limits(limits), engine, folder)
+                await self._checker.run_early(run, recipe.with_limits(limits), engine, folder)
 
     def make(self, request: RunRequest, choices: ProjectChoices, out: Path | None) -> MadeBundle:
         """Run the request without showing its output, publish it, and save its results in `out` if that is given."""
@@ -220,8 +234,8 @@ class ProjectBundleMaker(BundleMaker):
         restricted: list[_Candidate] = []
         earlier: Mismatch | None = None
         while True:
-            attempt = self._try_candidates(project, run, restricted or list(self._list_candidates(run)))
-            _, candidate, _, (mismatch, reproduced, _, _) = attempt
+            attempt = self._try_candidates(project, run, restricted) if restricted else self._try_run(project, run)
+            run, candidate, _, (mismatch, reproduced, *_) = attempt
             if reproduced:
                 tree = run.view.tree
                 names = sorted(map(name_of, reproduced & tree.files.keys()))
@@ -247,9 +261,27 @@ class ProjectBundleMaker(BundleMaker):
         if earlier and not earlier.has_bytes_of(run.steps[earlier.step_index].result.done):
             raise describe_difference(earlier.difference)  # equal runs have differed, so the last ones agree by chance
         if run is not first and (differences := list(find_differences(first.ran.elements[0], run.ran.elements[0]))):
-            said = "the bundle holds a second run, which saw only the published files"
+            said = "the bundle holds a later run, which saw only the published files"
             self._progress("note", ImportantNote(f"{said}; there, {some([*map(quote_difference, differences)], 3)}"))
         return attempt
+
+    def _try_run(self, project: Project, run: ProjectRun) -> _Attempt:
+        """Check a run without all the old results that it has written anew. Usually they make no difference."""
+        old = list_old_results(run)
+        results = [step.result for step in run.steps]
+        noticed = {path for one in results for path in (*one.read, *one.tested, *one.list_matches(old))}
+        if old & noticed:
+            assumed = assume_absent(run, old)
+            attempt = self._try_candidate(project, assumed, next(self._list_candidates(assumed)), is_last=False)
+            if attempt.verdict.is_confirmed:
+                return attempt
+        # A file that was read may be data that the step updates, so its probe decides. No other one has given content.
+        if unread := (old & noticed) - run.inputs:
+            names = some([*map(name_of, sorted(unread))], 3)
+            self._progress("again", f"that run differed, so the steps start over without the old results {names}")
+            with contextlib.suppress(errors.RerunDiffers):  # a step that needs them to exist gets placeholders
+                run = self._repeat(project, run, assume_absent(run, old - run.inputs).view.tree)
+        return self._try_candidates(project, run, list(self._list_candidates(run)))
 
     def _repeat_as_reader(self, project: Project, run: ProjectRun, candidate: _Candidate) -> ProjectRun:
         """Run all steps on only the files of the candidate.
@@ -259,6 +291,7 @@ class ProjectBundleMaker(BundleMaker):
         """
         self._progress("again", "that run differed, so the steps start over with only the files of a reader")
         project.forget_results()
+        self._checker.spare_runs.clear()  # the cause may be a race, which only a further run can show
         return self._repeat(project, run, candidate.tree)
 
     def _repeat(self, project: Project, run: ProjectRun, tree: JobTree) -> ProjectRun:

@@ -27,7 +27,7 @@ def make_probes(changes=(), read=("fit.csv",), named=(), wrote=(), recorded=(), 
     result = inputs.describe_result(with_record(dict(wrote), recorded, observation=seen))
     step = StepRun("fit.py", inputs.task, inputs.tree, result, frozenset(result.read), None)
     origin = Origin(folder=os.getcwdb(), sent=(), read_ns=0, job=job_folders(is_nameless=False))
-    view = SimpleNamespace(tree=inputs.tree, named={"fit.py", *named})
+    view = SimpleNamespace(tree=inputs.tree, sources={}, named={"fit.py", *named})
     run = SimpleNamespace(inputs=step.inputs, view=view, draft=SimpleNamespace(origin=origin))
     return run, list(list_probes(run, step, step.inputs))
 
