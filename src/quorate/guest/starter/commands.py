@@ -51,7 +51,7 @@ def prepare(file_times: "dict[str, int] | None", has_commands: bool) -> None:
         _add_wrapper("pandoc", PANDOC_WRAPPER)
         os.environ.setdefault("SOURCE_DATE_EPOCH", str(_start_ns() // 10**9))  # or it would read the real clock
     if os.path.exists(f"{LOCAL_PROGRAMS}/make"):
-        _wrap_make(remakes_all=not file_times)
+        _wrap_make(remakes_all=not file_times or os.environ.get("QUORATE_ALWAYS_MAKE") == "1")
         _move_into_the_past(file_times or {})
     if os.environ.get("QUORATE_RENDER_TO") and os.path.exists(f"{LOCAL_PROGRAMS}/quarto"):
         _add_wrapper("quarto", QUARTO_WRAPPER)
@@ -83,7 +83,7 @@ def _start_ns() -> int:
 
 
 def _wrap_make(remakes_all: bool) -> None:
-    """Without the user's times, all files are equally old, and make would keep every target that was sent."""
+    """Wrap make. Without the user's times it must remake all, because all files are then equally old."""
     before = ["--always-make"] if remakes_all else []
     # With this variable, make passes each command to the shell, which records the programs that it lacks.
     before.append("IFS=,")
