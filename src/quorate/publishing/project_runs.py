@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import dataclasses
 import os
+import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from functools import partial
@@ -49,6 +50,7 @@ from quorate.execute.native.array_elements import move_path
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged
+from quorate.execute.native.program import lock_of
 from quorate.execute.native.step_chain import JobTree, StepChain, list_outputs, list_recorded, read_tree, with_tree
 from quorate.execute.packages.cache import for_each
 from quorate.files.file_formatting import plural, printable, some
@@ -74,7 +76,9 @@ from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.named_files import is_code
 
-ALWAYS_MAKE = "--always-make"
+ALWAYS_MAKE = "QUORATE_ALWAYS_MAKE=1"
+"""With this variable, each make of a job computes also the targets that are merely newer than their sources."""
+_MAKEFILE = re.compile(r"(?i)(.*/)?((gnu)?makefile[^/]*|[^/]*\.mk)")
 PROGRESS_S = 30
 _Outcome = TypeVar("_Outcome")
 _StepEnd = tuple[StepResult, Callable[[LargeFile], Path]]
@@ -253,13 +257,8 @@ class Project:
             raise ContradictoryOptions(said, field="seeds", fix="let them pass on plain files in the project")
         if marks or (settings.steps[1:] and not is_shared):
             view = view._replace(tree=view.tree._replace(files={**view.tree.files, **marks, SEPARATE_STEPS_FILE: b""}))
-        if self._remakes_all:  # a target that is merely newer than its sources was never computed by this run
-            steps = (
-                replace(one, arguments=(ALWAYS_MAKE, *one.arguments)) if one.kind == "make" else one
-                for one in settings.steps
-            )
-            settings = replace(settings, steps=tuple(steps))
-        task = _announce_startup_code(with_tree(task, view.tree, settings), view)
+        variables = [ALWAYS_MAKE] if self._remakes_all and _may_run_make(draft, scripts, view) else []
+        task = _add_variables(with_tree(task, view.tree, settings), view, variables)
         return ProjectRun(usual, draft, task, view, (), RanHere((), (), 0), self._choices.place)
 
     def _share_memory(self, usual: Draft, draft: Draft) -> Draft:
@@ -424,13 +423,7 @@ class Project:
         ):
             self._shares_sandbox = True
             return f"{printable(step.name)} leaves links or files in /tmp, so all steps run again in one sandbox"
-        if (
-            self._remakes_all
-            and step.name == "make"
-            and done.exit_code
-            and not self._request.fetch
-            and any(list_recorded(done, kind) for kind in ("hosts", "sockets", "programs"))
-        ):
+        if self._remakes_all and not self._request.fetch and any(map(_has_make_lacked, run.steps)):
             self._remakes_all = False
             return "a rule needs the network or a missing program, so make keeps the targets that are up to date"
         return ""
@@ -495,10 +488,25 @@ async def cancel_all(running: Collection[asyncio.Future[Any]]) -> None:
     await asyncio.gather(*running, return_exceptions=True)
 
 
-def _announce_startup_code(task: Task, view: ProjectView) -> Task:
-    """Return the task with the variables that tell a bundle's readers of files such as `.Rprofile`."""
+def _may_run_make(draft: Draft, scripts: Collection[str], view: ProjectView) -> bool:
+    """Return whether the job has make and rules for it. Other projects should not show their readers its variable."""
+    has_make = any(one.package == "make" for one in lock_of(draft.module).conda)
+    return "make" in scripts or (has_make and any(map(_MAKEFILE.fullmatch, view.tree.files)))
+
+
+def _has_make_lacked(step: StepRun) -> bool:
+    """Return whether make has failed, as the step or inside it, in a run that lacked the network or a program."""
+    done = step.result.done
+    programs = {os.path.basename(command.partition(" ")[0]) for command, _ in step.result.failed}
+    has_failed = done.exit_code if step.name == "make" else "make" in programs
+    return bool(has_failed) and any(list_recorded(done, kind) for kind in ("hosts", "sockets", "programs"))
+
+
+def _add_variables(task: Task, view: ProjectView, variables: Collection[str]) -> Task:
+    """Return the task with these variables, and those that tell a bundle's readers of files such as `.Rprofile`."""
     drafted = {path: one for path in view.drafted if isinstance(one := view.tree.files.get(path), bytes)}
-    entries = {entry.partition("=")[0]: entry for entry in (*task.workspace.environment, *list_announcements(drafted))}
+    given = (*variables, *task.workspace.environment, *list_announcements(drafted))
+    entries = {entry.partition("=")[0]: entry for entry in given}
     return replace(
         task, workspace=replace(task.workspace, environment=tuple(map(entries.__getitem__, sorted(entries))))
     )
