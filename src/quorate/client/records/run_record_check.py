@@ -115,10 +115,8 @@ class RunRecord:
         names = {os.path.basename(path).rpartition("linux-gnu-")[2] for path in self._of("programs")}
         # A library that only probes for a compiler is not why a run fails that has lacked a module.
         names |= {"gcc"} if "compilers" in self._texts and "python_packages" not in self._texts else set()
-        programs = [
-            Unsent("", name, tool="program") for name in sorted(names & {*COMPILER_PROGRAMS, *PACKAGE_OF_PROGRAM})
-        ]
-        others = names - {*COMPILER_PROGRAMS, *PACKAGE_OF_PROGRAM}
+        others = names - {*COMPILER_PROGRAMS, *PACKAGE_OF_PROGRAM, "make"}
+        programs = [Unsent("", name, tool="program") for name in sorted(names - others)]
         modules = {*self._of("python_packages"), *self._of("imports")}
         programs += [Unsent("", name, tool="module") for name in _IN_EVERY_PYTHON if name in modules]
         programs += [Unsent("", name, tool="console_script") for name in sorted(others)[:OPTIONS_MAX]]
