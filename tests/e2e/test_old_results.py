@@ -133,10 +133,10 @@ def test_snakemake_with_old_results_that_hold_the_time_gets_a_bundle(author):
     [{"a.sh": "make -s"}, {"a.py": "import subprocess\nsubprocess.run(['make', '-s'], check=True)"}],
     ids=["shell", "python"],
 )
-def test_make_inside_a_script_computes_a_target_that_looks_current(author, starts, scripts):
+def test_make_inside_a_script_computes_a_target_that_looks_current(author, scripts):
     write({"Makefile": RULES.format(command="cat"), "eggs.txt": "4", **scripts})
     write({"total.txt": "99"})
-    author.publish(*scripts)
+    assert "could not be tested" not in author.publish(*scripts).err
     assert (read_bundle("out/"), "total.txt" in read_bundle("in/")) == ({"total.txt": b"4"}, False)
     author.require_same_rerun()
 

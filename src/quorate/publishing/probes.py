@@ -250,11 +250,13 @@ def _has_gone_another_way(run: ProjectRun, step: StepRun, done: Execution) -> bo
     if {*probed.read, *probed.tested} - {*first.read, *first.tested}:
         return True
     assert run.draft.origin is not None
-    checked = RunRecord(
-        replace(run.draft.origin, skips_missing=False, sent=(*run.draft.origin.sent, *run.view.sources)),
-        [element_of(0, str(done.status), done.exit_code, done.output, done.files)],
+    origin = replace(run.draft.origin, skips_missing=False, sent=(*run.draft.origin.sent, *run.view.sources))
+    # The results have been saved meanwhile, so even the first run may now seem to have lacked what it listed.
+    before, after = (
+        RunRecord(origin, [element_of(0, str(one.status), one.exit_code, one.output, one.files)]).unsent()
+        for one in (first.done, done)
     )
-    return bool(checked.unsent())
+    return not set(after) <= set(before)
 
 
 def _hash(content: bytes | LargeFile | LocalFile) -> bytes:
