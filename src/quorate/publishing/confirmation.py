@@ -236,11 +236,15 @@ async def _run_checks(
     chain: StepChain,
     judge: Callable[[_Check, Execution, Path], None],
 ) -> None:
-    """Run the checks, and give `judge` each end with the folder of its large files."""
+    """Run the checks, and give `judge` their ends in order, each with the folder of its large files."""
+    waiting = list(reversed(due))
+    ends: dict[int, tuple[Execution, Path]] = {}
 
     async def run(check: _Check) -> None:
         task = replace(check.task, id=os.urandom(16), result_folder=chain.make_step_folder())
-        judge(check, await engine.run(task), Path(task.result_folder))
+        ends[id(check)] = await engine.run(task), Path(task.result_folder)
+        while waiting and (end := ends.pop(id(waiting[-1]), None)):
+            judge(waiting.pop(), *end)
 
     slots = count_slots(draft.resources.cpu_cores, draft.limits.memory_bytes)
     async with open_native_engine(draft, slots, place) as engine:
