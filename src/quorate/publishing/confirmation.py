@@ -240,7 +240,7 @@ async def _run_checks(
     waiting = list(reversed(due))
     ends: dict[int, tuple[Execution, Path]] = {}
 
-    async def run(check: _Check) -> None:
+    async def run(engine: NativeScripts, check: _Check) -> None:
         task = replace(check.task, id=os.urandom(16), result_folder=chain.make_step_folder())
         ends[id(check)] = await engine.run(task), Path(task.result_folder)
         while waiting and (end := ends.pop(id(waiting[-1]), None)):
@@ -248,7 +248,7 @@ async def _run_checks(
 
     slots = count_slots(draft.resources.cpu_cores, draft.limits.memory_bytes)
     async with open_native_engine(draft, slots, place) as engine:
-        await for_each(due, run, min(len(due), engine.slots))
+        await for_each(due, lambda check: run(engine, check), min(len(due), engine.slots))
 
 
 def _mark(key: bytes, finding: str) -> bytes:
