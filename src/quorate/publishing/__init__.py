@@ -12,7 +12,6 @@ project_lock.py    what every copy of the project knows; `lock_file` has the for
 project_bundles.py from such a run to a bundle of the files that it read
 confirmation.py    runs each step again as a reader will; `probes` tells its data from old results
 bundle_contents.py divides the files into public and private ones, and names them
-version_changes.py what readers are told of versions that are not the project's
 disclosure.py      asks for consent; `notebooks` removes stored outputs
 decisions.py       what the author withholds from all bundles; `saved_command` reads and writes `quorate.toml`
 derived_outputs.py finds the outputs that derive from withheld files, and asks about them
@@ -26,7 +25,7 @@ needed_limits.py   the memory, time and space that a recipe records
 packages.py        gets the runtime and packages of a recipe, and archives them; `first_use` does it as a pipeline
 differences.py     says where two runs differ; `bundle_diff` compares two bundles
 rerun_report.py    the page about a rerun; `seed_effect` says what another seed has shown
-citation.py        title and authors; `ro_crate` describes them for archives
+citation.py        title and authors
 adoption.py        signs what the user's own host has computed; `host_checks` finds files that the host has missed
 array_checks.py    checks the results of an array
 processors.py      tells whether the processor can explain a difference

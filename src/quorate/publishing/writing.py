@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import quote
 
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -44,9 +45,10 @@ from quorate.publishing.differences import hash_salted
 from quorate.publishing.large_copies import LargeFolderDraft, fetch_data_set, require_space_beside
 from quorate.publishing.needed_limits import lower_output_limit
 from quorate.publishing.packages import carry_own_wheels
+from quorate.publishing.project_view import is_users_file
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run, require_bundle_terms
-from quorate.publishing.ro_crate import encode_crate
 from quorate.publishing.withholding import require_no_copies, require_no_copies_in_large_file, require_no_secret_inputs
+from quorate.texts.strict_parsers import time_text
 from quorate.verify.methods import OWN, method_of
 
 if TYPE_CHECKING:
@@ -54,6 +56,8 @@ if TYPE_CHECKING:
     from quorate.client.teams.job_copies import OriginalJob
 
 SETTLING_S = 30.0
+RO_CRATE = "https://w3id.org/ro/crate/1.1"
+_CRATE_DESCRIPTION = "The code, data and results of one run of an analysis, as a Quorate bundle that can be rerun."
 
 
 class VotedRun(NamedTuple):
@@ -272,3 +276,48 @@ def encode_receipt_file(receipt: bytes, job: OriginalJob, result: Element) -> by
         for data in decode(job.input, RunInput).workspace.data
     )
     return encode_document(ReceiptFile(receipt, salt, out_key, result.record, sets))
+
+
+def encode_crate(citation: layout.Citation, recipe: layout.Recipe, outcome: RunOutcome) -> bytes:
+    """Describe the bundle in RO-Crate 1.1, so that data archives can index it. Only files in the zip are named."""
+    inputs = (layout.INPUTS + file.path for file in recipe.zipped_inputs if is_users_file(file.path))
+    names = [
+        layout.RECIPE,
+        layout.OUTCOME,
+        layout.STDOUT,
+        *inputs,
+        *(layout.OUTPUTS + file.path for file in outcome.zipped_files),
+    ]
+    files = {quote(name): name for name in names}
+    authors: dict[str, str] = {}
+    for number, author in enumerate(citation.authors, 1):
+        address = f"https://orcid.org/{author.orcid}"
+        authors[address if author.orcid and address not in authors else f"#author-{number}"] = author.name
+    licenses = {
+        name if name.startswith(("https://", "http://")) else f"https://spdx.org/licenses/{quote(name)}": name
+        for name in citation.licenses
+    }
+    root = {
+        "@id": "./",
+        "@type": "Dataset",
+        "name": citation.title,
+        "description": _CRATE_DESCRIPTION,
+        # Today's date would give an unchanged project another id each day.
+        "datePublished": time_text(recipe.clock_ms)[:10],
+        "author": _refer_to(authors),
+        "license": _refer_to(licenses) or "The citation names no licence.",
+        "identifier": citation.doi and f"https://doi.org/{quote(citation.doi)}",
+        "version": citation.version,
+        "hasPart": _refer_to(files),
+    }
+    graph: list[object] = [
+        {"@id": layout.CRATE, "@type": "CreativeWork", "conformsTo": {"@id": RO_CRATE}, "about": {"@id": "./"}},
+        {key: value for key, value in root.items() if value},
+    ]
+    for kind, entities in (("Person", authors), ("CreativeWork", licenses), ("File", files)):
+        graph += [{"@id": address, "@type": kind, "name": name} for address, name in entities.items()]
+    return msgspec.json.format(msgspec.json.encode({"@context": f"{RO_CRATE}/context", "@graph": graph}), indent=1)
+
+
+def _refer_to(addresses: Iterable[str]) -> list[dict[str, str]]:
+    return [{"@id": address} for address in addresses]
