@@ -10,7 +10,8 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,16 +19,12 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from quorate import errors
+from quorate.bundle import format as layout
 from quorate.bundle.code_files import is_code
-from quorate.bundle.format import (
-    COMMAND_CHARACTERS_MAX,
-    FAILED_PROCESSES_MAX,
-    REMARK_CHARACTERS_MAX,
-    FailedProcess,
-    RunReport,
-)
+from quorate.bundle.format import FailedProcess, RunReport, VersionChange
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
+from quorate.bundle.startup_code import read_start
 from quorate.client.draft import Draft
 from quorate.client.local.local_run import core_here
 from quorate.client.local.machine_limits import count_slots
@@ -39,10 +36,10 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged
 from quorate.execute.native.step_chain import JobTree, list_outputs, with_tree
 from quorate.execute.sandbox.backend import TRACER
-from quorate.files.file_formatting import some
+from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.files.user_notes import ImportantNote
+from quorate.files.user_notes import ImportantNote, VersionNote
 from quorate.model.codec import encode
 from quorate.model.large_files import LocalFile
 from quorate.model.trap import RunStatus
@@ -67,6 +64,7 @@ from quorate.publishing.making import (
 from quorate.publishing.needed_limits import choose_limits
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.open_editions import warn_of_open_edition
+from quorate.publishing.probes import assume_absent, list_old_results
 from quorate.publishing.processors import name_used_sandbox, recall_instructions
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import LastBundle, ProjectRecord
@@ -74,9 +72,9 @@ from quorate.publishing.project_results import save_results
 from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
-from quorate.publishing.version_changes import list_version_changes
-from quorate.publishing.withholding import require_no_secret_settings
-from quorate.publishing.writing import FormatAdditions
+from quorate.publishing.withholding import require_no_secret_settings, withhold
+from quorate.publishing.writing import FormatAdditions, require_acceptable_recipe
+from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.private_packages import refuse_in_bundle
 
@@ -115,12 +113,23 @@ class ProjectBundleMaker(BundleMaker):
         def on_drafted(draft: Draft) -> None:
             refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
             run = read_run(JobParts(core_here(draft), draft.module, draft.input))
-            require_no_secret_settings(run)
+            self._require_publishable_options(run)
             warn_of_open_edition(run.recipe, self._progress)
             choices.on_drafted(draft)
 
         excluded = (*choices.excluded, Path(SAVED_COMMAND_FILE), self._path, locate_large_folder(self._path))
         return choices._replace(excluded=excluded, on_drafted=on_drafted, beside_step=self._confirm_early)
+
+    def _require_publishable_options(self, run: RecipeRun) -> None:
+        """Raise a UserError if no run of these steps could be published, whichever other files it reads."""
+        scripts = {step.path for step in read_start(run.recipe).steps}
+        inputs = tuple(file for file in run.recipe.inputs if file.path in scripts or not is_users_file(file.path))
+        run = dataclasses.replace(run, recipe=replace(run.recipe, inputs=inputs))
+        tops = tuple(f"{placed(name)[0]}/".lstrip("/") for name in self._withheld)
+        private = [path for path in scripts & run.files.keys() if f"{path}/".startswith(tops)]
+        run = withhold(run, dict.fromkeys(private, ""), has_named_seed=True)
+        require_no_secret_settings(run)
+        require_acceptable_recipe(run)
 
     async def _confirm_early(self, run: ProjectRun, record: ProjectRecord, engine: NativeScripts, folder: str) -> None:
         """Confirm a step beside its first run, on the last bundle's list of files, which an edit rarely changes."""
@@ -141,7 +150,7 @@ class ProjectBundleMaker(BundleMaker):
                     run_ms=run.draft.limits.run_ms,
                     fuel=run.draft.limits.fuel,
                 )
-                await self._checker.early.run_next_step(run, recipe.with_limits(limits), engine, folder)
+                await self._checker.run_early(run, recipe.with_limits(limits), engine, folder)
 
     def make(self, request: RunRequest, choices: ProjectChoices, out: Path | None) -> MadeBundle:
         """Run the request without showing its output, publish it, and save its results in `out` if that is given."""
@@ -176,12 +185,12 @@ class ProjectBundleMaker(BundleMaker):
         warnings = [*RunRecord(None, [result]).compiler_warnings(), *list_warnings(run.steps)]
         steps = contents.list_steps()
         report = RunReport(
-            failed=tuple(_list_failures(run, is_private=contents.log is None))[:FAILED_PROCESSES_MAX],
+            failed=tuple(_list_failures(run, is_private=contents.log is None))[: layout.FAILED_PROCESSES_MAX],
             placeholders=tuple(sorted(candidate.placeholders)),
             earlier_results=tuple(sorted(earlier)),
             unprobed=tuple(sorted(verdict.unprobed)),
             changed_versions=list_version_changes(run.usual.lanes.packing.warnings if run.usual.lanes else ()),
-            warnings=tuple(line[:REMARK_CHARACTERS_MAX] for line in warnings),
+            warnings=tuple(line[: layout.REMARK_CHARACTERS_MAX] for line in warnings),
             instructions=run_blocking(recall_instructions(run.place)),
             # Steps that share a sandbox are observed as one, so the files of each are unknown.
             steps=steps if len(steps) == len(settings_of(run.task.workspace).steps) else (),
@@ -220,8 +229,8 @@ class ProjectBundleMaker(BundleMaker):
         restricted: list[_Candidate] = []
         earlier: Mismatch | None = None
         while True:
-            attempt = self._try_candidates(project, run, restricted or list(self._list_candidates(run)))
-            _, candidate, _, (mismatch, reproduced, _, _) = attempt
+            attempt = self._try_candidates(project, run, restricted) if restricted else self._try_run(project, run)
+            run, candidate, _, (mismatch, reproduced, *_) = attempt
             if reproduced:
                 tree = run.view.tree
                 names = sorted(map(name_of, reproduced & tree.files.keys()))
@@ -247,9 +256,27 @@ class ProjectBundleMaker(BundleMaker):
         if earlier and not earlier.has_bytes_of(run.steps[earlier.step_index].result.done):
             raise describe_difference(earlier.difference)  # equal runs have differed, so the last ones agree by chance
         if run is not first and (differences := list(find_differences(first.ran.elements[0], run.ran.elements[0]))):
-            said = "the bundle holds a second run, which saw only the published files"
+            said = "the bundle holds a later run, which saw only the published files"
             self._progress("note", ImportantNote(f"{said}; there, {some([*map(quote_difference, differences)], 3)}"))
         return attempt
+
+    def _try_run(self, project: Project, run: ProjectRun) -> _Attempt:
+        """Check a run without all the old results that it has written anew. Usually they make no difference."""
+        old = list_old_results(run)
+        results = [step.result for step in run.steps]
+        noticed = {path for one in results for path in (*one.read, *one.tested, *one.list_matches(old))}
+        if old & noticed:
+            assumed = assume_absent(run, old)
+            attempt = self._try_candidate(project, assumed, next(self._list_candidates(assumed)), is_last=False)
+            if attempt.verdict.is_confirmed:
+                return attempt
+        # A file that was read may be data that the step updates, so its probe decides. No other one has given content.
+        if unread := (old & noticed) - run.inputs:
+            names = some([*map(name_of, sorted(unread))], 3)
+            self._progress("again", f"that run differed, so the steps start over without the old results {names}")
+            with contextlib.suppress(errors.RerunDiffers):  # a step that needs them to exist gets placeholders
+                run = self._repeat(project, run, assume_absent(run, old - run.inputs).view.tree)
+        return self._try_candidates(project, run, list(self._list_candidates(run)))
 
     def _repeat_as_reader(self, project: Project, run: ProjectRun, candidate: _Candidate) -> ProjectRun:
         """Run all steps on only the files of the candidate.
@@ -259,6 +286,7 @@ class ProjectBundleMaker(BundleMaker):
         """
         self._progress("again", "that run differed, so the steps start over with only the files of a reader")
         project.forget_results()
+        self._checker.spare_runs.clear()  # the cause may be a race, which only a further run can show
         return self._repeat(project, run, candidate.tree)
 
     def _repeat(self, project: Project, run: ProjectRun, tree: JobTree) -> ProjectRun:
@@ -376,7 +404,7 @@ def _list_failures(run: ProjectRun, *, is_private: bool) -> Iterator[FailedProce
             if is_private:
                 scripts = (word for word in words if word in step.result.read and is_code(word))
                 command = " ".join([program, *scripts])
-            yield FailedProcess(max(1, number), command[:COMMAND_CHARACTERS_MAX], exit_code)
+            yield FailedProcess(max(1, number), command[: layout.COMMAND_CHARACTERS_MAX], exit_code)
 
 
 def _find_earlier_results(project: Project, run: ProjectRun) -> Iterator[str]:
@@ -386,3 +414,20 @@ def _find_earlier_results(project: Project, run: ProjectRun) -> Iterator[str]:
         source = run.view.sources.get(path)
         if path in rewritten or (source and project.record.is_own_file(os.path.relpath(source))):
             yield path
+
+
+def list_version_changes(notes: Iterable[str]) -> tuple[VersionChange, ...]:
+    """Return what readers are told of each `VersionNote` among the notes."""
+    return tuple(
+        VersionChange(_make_public(note.public), tuple(map(_make_public, note.details[: layout.DETAILS_MAX])))
+        for note in notes
+        if isinstance(note, VersionNote)
+    )[: layout.REMARKS_MAX]
+
+
+def _make_public(text: str) -> str:
+    """Remove addresses, which may hold a login or a token, and the directories of paths."""
+    text = re.sub(r"\S*://\S*", "(an address)", text)
+    for folder in (os.getcwd(), os.path.expanduser("~")):  # their names may contain spaces
+        text = text.replace(folder, "/")
+    return printable(re.sub(r"\S*[/\\]", "", text))[: layout.REMARK_CHARACTERS_MAX]
