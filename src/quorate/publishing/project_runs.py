@@ -77,7 +77,7 @@ from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.named_files import is_code
 
 ALWAYS_MAKE = "QUORATE_ALWAYS_MAKE=1"
-"""With this variable, each make of a job computes also the targets that are merely newer than their sources."""
+"""With this variable, make inside a script computes also the targets that are merely newer than their sources."""
 _MAKEFILE = re.compile(r"(?i)(.*/)?((gnu)?makefile[^/]*|[^/]*\.mk)")
 PROGRESS_S = 30
 _Outcome = TypeVar("_Outcome")
@@ -257,6 +257,12 @@ class Project:
             raise ContradictoryOptions(said, field="seeds", fix="let them pass on plain files in the project")
         if marks or (settings.steps[1:] and not is_shared):
             view = view._replace(tree=view.tree._replace(files={**view.tree.files, **marks, SEPARATE_STEPS_FILE: b""}))
+        if self._remakes_all:  # the seed of a later step follows from this argument, so the variable cannot replace it
+            steps = (
+                replace(one, arguments=("--always-make", *one.arguments)) if one.kind == "make" else one
+                for one in settings.steps
+            )
+            settings = replace(settings, steps=tuple(steps))
         variables = [ALWAYS_MAKE] if self._remakes_all and _may_run_make(draft, scripts, view) else []
         task = _add_variables(with_tree(task, view.tree, settings), view, variables)
         return ProjectRun(usual, draft, task, view, (), RanHere((), (), 0), self._choices.place)
@@ -490,9 +496,9 @@ async def cancel_all(running: Collection[asyncio.Future[Any]]) -> None:
 
 
 def _may_run_make(draft: Draft, scripts: Collection[str], view: ProjectView) -> bool:
-    """Return whether the job has make and rules for it. Other projects should not show their readers its variable."""
+    """Return whether a script may start make. Other projects should not show their readers its variable."""
     has_make = any(one.package == "make" for one in lock_of(draft.module).conda)
-    return "make" in scripts or (has_make and any(map(_MAKEFILE.fullmatch, view.tree.files)))
+    return has_make and {*scripts} != {"make"} and any(map(_MAKEFILE.fullmatch, view.tree.files))
 
 
 def _has_make_lacked(step: StepRun) -> bool:
