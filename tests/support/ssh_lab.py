@@ -118,15 +118,24 @@ def use_wheels(lab: Lab, host: Host) -> None:
     settings.write_text(f"[global]\nno-index = true\nfind-links = {lab.folder}/wheels\n")
 
 
+def _download(lab: Lab, *words: str) -> None:
+    pip = [sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:", f"--dest={lab.folder}/wheels"]
+    subprocess.run([*pip, *words], check=True)
+
+
+def download_wheels(lab: Lab, *options: str) -> None:
+    """Add the dependencies of the release to the lab's directory of wheels."""
+    _download(lab, *options, "--no-deps", "-r", f"{lab.folder}/pins.txt")
+
+
 def prepare_packages(lab: Lab, release: Release, *wanted: str) -> None:
     """Fill the lab's directories with all that its hosts would download: dependencies, the runtime, and `wanted`."""
     directory = lab.folder / "wheels"
     (lab.folder / "pins.txt").write_text(release.constraints)
-    download = [sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:", f"--dest={directory}"]
-    subprocess.run([*download, "--no-deps", "-r", lab.folder / "pins.txt"], check=True)
+    download_wheels(lab)
     if wanted:
         platforms = ("--platform=manylinux_2_28_x86_64", "--platform=manylinux2014_x86_64")
-        subprocess.run([*download, "--python-version=3.13", *platforms, *wanted], check=True)
+        _download(lab, "--python-version=3.13", *platforms, *wanted)
     for package in list_root_files():
         place = lab.folder / "mirror" / package.subdir if isinstance(package, CondaPackage) else directory
         place.mkdir(parents=True, exist_ok=True)

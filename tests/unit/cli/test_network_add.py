@@ -171,7 +171,9 @@ def test_a_failure_is_one_line_with_its_cause(lab, network, name: str, text: str
     assert words in lines[0]
 
 
-def test_an_old_python_is_named(lab, network) -> None:
+def test_an_old_python_is_named_on_a_machine_that_cannot_get_another(lab, network) -> None:
+    write_program(lab.folder / "old/uname", "#!/bin/sh\necho Linux aarch64\n")
+    (lab.folder / "old/head").symlink_to(shutil.which("head"))
     write_program(lab.folder / "old/python3", '#!/bin/sh\n[ "$1" = -V ] && echo Python 3.9.2\n')
     (lab.folder / "old/sh").symlink_to(shutil.which("sh"))
     lab.write("a", "path", lab.folder / "old")

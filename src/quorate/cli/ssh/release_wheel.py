@@ -13,6 +13,7 @@ import os
 import platform
 import subprocess
 import sys
+import tarfile
 import tempfile
 import zipfile
 from functools import cached_property
@@ -27,11 +28,17 @@ from uv import find_uv_bin
 from quorate import __version__
 from quorate.environments.projects.uv_settings import UV_S, pip_options, uv_settings
 from quorate.errors import WorldError
+from quorate.execute.blocking import run_blocking
+from quorate.execute.native.rootfs import root_packages
 
 PACKAGES = ("quorate", "quorate_functions", "quorate_models", "mhr")
 INFO = f"quorate-{__version__}.dist-info"
 WHEEL_FILE = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 REINSTALL = "install Quorate again on this machine; in a checkout, run make setup"
+PYTHON_PACKAGES = (
+    "python bzip2 ca-certificates libexpat libffi libgcc liblzma libmpdec libsqlite libuuid libzlib ncurses openssl"
+)
+"""The packages of the native runtime that its Python needs outside a sandbox."""
 
 
 class Release:
@@ -109,6 +116,22 @@ def _pin_dependencies() -> dict[str, str]:
         wanted += sorted(found.difference(wanted))
     del versions["quorate"]
     return versions
+
+
+def pack_python(prefix: bytes) -> bytes:
+    """Return the native runtime's Python as a gzipped tar archive, for a machine that will unpack it at `prefix`."""
+    from quorate.execute.native.root_layout import unpack_pinned  # most machines have a Python of their own
+    from quorate.execute.native.store import NativeStore
+
+    files = NativeStore().files
+    packages = [one for one in root_packages() if one.package in PYTHON_PACKAGES.split()]
+    for package in packages:
+        run_blocking(files.fetch(package))
+    packed = io.BytesIO()
+    with tempfile.TemporaryDirectory() as directory, tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1) as tar:
+        unpack_pinned(packages, files, Path(directory, "python"), prefix)
+        tar.add(Path(directory, "python"), ".")
+    return packed.getvalue()
 
 
 def fetch_uv(processor: str) -> bytes:

@@ -25,7 +25,9 @@ import msgspec
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.cli.ssh import installer
+from quorate.cli.ssh.release_wheel import pack_python
 from quorate.cli.terminal import render
+from quorate.execute.native.rootfs import PYTHON_VERSION, root_digest
 
 T = TypeVar("T")
 
@@ -39,6 +41,18 @@ CHUNK_BYTES = 1 << 16
 QUOTED_MAX = 1000
 NAME_LENGTH_MAX = 63
 NO_PYTHON = "quorate-no-python"
+RECEIVE_PYTHON = f"""
+read -r size place; source=$(head -c "$size")
+case $place in "~/"*) place=$HOME/${{place#??}} ;; /*) ;; *) place=$PWD/$place ;; esac
+works() {{ "$place/bin/python3" -I -c "import ssl" </dev/null >/dev/null 2>&1; }}
+[ "$(uname -sm)" = "Linux x86_64" ] && {{ works || (
+umask 077; rm -rf "$place"; draft=$place.$$; mkdir -p "$draft" || exit
+echo; echo "{installer.REPLY}python-at $place"
+read -r size && head -c "$size" | tar -xzof - -C "$draft" && mv -T "$draft" "$place"
+status=$?; rm -rf "$draft"; works || exit $status ) || exit; }}
+works && exec "$place/bin/python3" -I -c "$source"
+"""
+"""Runs the installer on a machine without a supported Python. It asks once for an archive of one, and keeps that."""
 DESTINATION = re.compile(
     r"(?:ssh://)?(?:\w[\w.@+-]*@)?(?:(?P<name>\w[\w.-]*)|\[?(?P<ipv6>[0-9a-fA-F:]{2,})\]?)(?::(?P<port>\d{1,5}))?",
     re.ASCII,
@@ -111,9 +125,10 @@ def build_remote_command() -> str:
     minors = sorted(PYTHON_MINORS, key=lambda minor: minor != sys.version_info.minor)
     names = " ".join([*(f"python3.{minor}" for minor in minors), "python3", "python"])
     check = f"import sys; sys.exit(not (3, {PYTHON_MINORS.start}) <= sys.version_info < (3, {PYTHON_MINORS.stop}))"
-    run = "import sys; exec(sys.stdin.buffer.read(int(sys.stdin.buffer.readline())))"
+    run = "import sys; exec(sys.stdin.buffer.read(int(sys.stdin.buffer.readline().split()[0])))"
     attempt = f'"$p" -c "{check}" </dev/null >/dev/null 2>&1 && exec "$p" -I -c "{run}"'
-    return f"sh -c 'for p in {names}; do {attempt}; done; echo {NO_PYTHON} $(python3 -V 2>/dev/null)'"
+    receive = "; ".join(RECEIVE_PYTHON.strip().replace("(\n", "( ").splitlines())
+    return f"sh -c 'for p in {names}; do {attempt}; done; {receive}; echo {NO_PYTHON} $(python3 -V 2>/dev/null)'"
 
 
 class SshSession:
@@ -134,7 +149,12 @@ class SshSession:
     def start_installer(self, *, shows_messages: bool) -> None:
         """Send the installer, and wait for its greeting. With `shows_messages`, print what a login displays."""
         source = Path(installer.__file__).read_bytes()
-        self._exchange(b"%d\n%s" % (len(source), source), "login", LOGIN_S, shows_messages)
+        place = Path(self._directory or "~/.local/share", "quorate-releases", f"python-{root_digest().hex()[:12]}")
+        reply = self._exchange(b"%d %s\n%s" % (len(source), bytes(place), source), "login", LOGIN_S, shows_messages)
+        if found := re.fullmatch(rb"python-at ([^\0]{1,255})", reply):  # conda's packages allow no longer prefix
+            render.note(f"{self.host}: sending Python {PYTHON_VERSION}, because it has none that fits")
+            archive = pack_python(found[1])
+            self._exchange(b"%d\n%s" % (len(archive), archive), "python", STEP_S, False)
         self._other_lines.clear()
 
     def await_greeting(self) -> None:

@@ -37,13 +37,13 @@ class _SharedTree(Tree):
         raise ValueError(f"two pinned packages have the file {path}")
 
 
-def unpack_pinned(packages: Iterable[CondaPackage], files: PackageFiles, target: Path) -> None:
-    """Unpack the packages as one /usr. The release pins their hashes, so this needs no jail."""
+def unpack_pinned(packages: Iterable[CondaPackage], files: PackageFiles, target: Path, prefix: bytes = b"/usr") -> None:
+    """Unpack the packages as one tree, for use at `prefix`. The release pins their hashes, so this needs no jail."""
     target.mkdir()
     tree = _SharedTree(str(target))
 
     def add(package: PinnedPackage) -> None:
-        unpack(str(files.path(package.sha256)), tree, Layout(b"/usr", functools.partial(_place, package.package)))
+        unpack(str(files.path(package.sha256)), tree, Layout(prefix, functools.partial(_place, package.package)))
 
     with ThreadPoolExecutor(THREADS) as threads:
         list(threads.map(add, sort_largest_first(packages)))
