@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -119,6 +120,26 @@ def test_an_array_survives_a_cut_a_killed_driver_and_a_killed_element(cluster, s
     assert (said["same"], len(said["sample"]), said["sandbox"]) == (True, 2, "tracer")
 
 
+def test_more_seeds_than_an_array_may_have_are_published_under_a_throttle(cluster, start):
+    cluster.write("limited", STUDY)
+    running = start('run --on login --slurm "--array=%1" --seeds 1-6 sim.py --then sum.py --bundle sims.zip')
+    seen = set()
+    while not running.done():
+        seen.add(len(cluster.administer("squeue -h -t running -o %i").split()))
+        time.sleep(0.5)
+    done = running.result()
+    assert (done.returncode, done.stdout, max(seen)) == (0, "6\n", 1), done.stderr
+    with native_visible():
+        assert quorate.rerun_bundle(cluster.project / "sims.zip").same
+
+
+def test_a_host_without_python_gets_one_once(cluster):
+    cluster.add_host_without_python("old-desktop")
+    cluster.write("old", {"a.py": "print(6 * 7)"})
+    runs = [cluster.run("run --on old-desktop a.py") for _ in range(2)]
+    assert [(one.stdout, "sending Python" in one.stderr) for one in runs] == [("42\n", True), ("42\n", False)]
+
+
 def test_the_jobs_of_a_cleaned_directory_are_cancelled_but_not_from_another_project(cluster, start):
     cluster.write("cleaned", STUDY)
     first = start('run --on login --slurm "--hold" sim.py')
@@ -136,7 +157,7 @@ def test_slurm_gives_its_own_reasons_and_gets_options_as_text(cluster):
     cluster.write("refused", STUDY)
     refuse(cluster, 'run --on login --slurm "--partition short" sim.py', "invalid partition specified: short")
     refuse(cluster, f'run --on login --slurm "; touch {cluster.home}/x" sim.py', "sbatch: error")
-    refuse(cluster, 'run --on login --slurm "--arr=1-2" sim.py', "cannot follow jobs that have --arr")
+    refuse(cluster, 'run --on login --slurm "--arr=1-2" sim.py', "--array takes only a throttle")
     refuse(cluster, 'run --on login --slurm "" sim.py --memory-mib 9000', "Memory specification")
     assert not (cluster.home / "x").exists()
 

@@ -134,7 +134,7 @@ def test_the_confirmation_is_a_job_of_its_own_and_force_submits_again(author, mo
         return len(Path("../bin/submitted").read_text().split())
 
     write({"a.py": "print(1)"})
-    assert count_jobs(f"run --slurm '' a.py --bundle {BUNDLE}") == 3  # the third one tests the processor
+    assert count_jobs(f"run --slurm '' a.py --bundle {BUNDLE}") == 2
     write({"b.py": "exit(1)"})
     assert [count_jobs("run --slurm '' --force a.py --then b.py") for _ in range(2)] == [2, 2]
 

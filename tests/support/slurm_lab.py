@@ -9,6 +9,8 @@ import shlex
 import shutil
 import subprocess
 import sys
+from pathlib import Path
+from unittest import mock
 
 from tests.support import ssh_lab
 from tests.support.hosts import bridged
@@ -18,6 +20,7 @@ from tests.support.repository import ROOT
 from tests.support.ssh_lab import USER_ID, Lab
 
 from quorate.cli.ssh.release_wheel import Release
+from quorate.execute.native.rootfs import PYTHON_VERSION
 
 SETTINGS = """ClusterName=lab
 SlurmctldHost=login(login.test)
@@ -33,6 +36,7 @@ SelectType=select/cons_tres
 SelectTypeParameters=CR_CPU_Memory
 SlurmdParameters=config_overrides
 ReturnToService=2
+MaxArraySize=5
 NodeName=node1 NodeAddr=node1.test CPUs=1 RealMemory=4000
 NodeName=node2 NodeAddr=node2.test CPUs=1 RealMemory=4000
 PartitionName=long Nodes=ALL Default=YES
@@ -84,6 +88,19 @@ class Cluster:
         done = (host or self.login).run("env", self._settings, "PATH=/usr/sbin:/usr/bin:/bin", "sh", "-c", script)
         assert done.returncode == 0, done
         return done.stdout
+
+    def add_host_without_python(self, name):
+        """Return a server whose PATH has all programs but Python, and which finds the wheels for Quorate's own."""
+        folder = self.lab.folder
+        (folder / "no-python").mkdir()
+        for program in Path("/usr/bin").iterdir():
+            if not program.name.startswith(("python", "bwrap")):  # a sandbox cannot follow a link in /tmp
+                (folder / "no-python" / program.name).symlink_to(program)
+        ssh_lab.download_wheels(self.lab, f"--python-version={PYTHON_VERSION}")
+        with mock.patch.dict(self.lab.variables, PATH=f"{folder}/no-python"):
+            host = self.lab.add_host(name)
+        ssh_lab.use_wheels(self.lab, host)
+        return host
 
     def write(self, name, files, host=None):
         """Make `name` the current project, and write these files into it."""

@@ -49,7 +49,7 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
     wanted = _read_options(order.options[1], HostedResultOptions)
     place = _choose_place(order, tree.parent, needs_walls=False)
     if wanted.force and place.cluster:
-        commands.cancel_jobs(place.cluster.name)
+        commands.cancel_jobs(place.cluster.name, place.cluster.options.clusters)
         shutil.rmtree(tree.parent / "spool", ignore_errors=True)
     ProjectRecord().import_own_files(order.own_files)
     try:

@@ -14,16 +14,11 @@ from quorate.bundle.signatures import Signer
 from quorate.client.local.local_run import open_own_engine
 from quorate.client.local.places import HERE, Place
 from quorate.errors import WorldError
-from quorate.execute.determinism.pinning import FOLDER
-from quorate.execute.engine import FUEL_MAX, Limits
 from quorate.execute.native import host_requirements
-from quorate.execute.native.editions import SECOND_EDITION
-from quorate.execute.native.own_tasks import make_own_task
+from quorate.execute.native.own_tasks import make_processor_task
 from quorate.execute.sandbox.backend import TRACER, choose_own_backend
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.workspace import RunFile
 
 KINDS = {
     "nan": "operations on two NaNs, such as R's NA and NaN",
@@ -33,19 +28,15 @@ KINDS = {
 NAN_OF_PROCESSORS = "9e0a8a29"
 """The architecture prescribes it, so only an emulator has another sum."""
 _VENDORS = {"amd": "AMD", "intel": "Intel"}
-_SCRIPT = b"""import ctypes
-sums = (ctypes.c_uint32 * 3)()
-ctypes.CDLL("./instructions.bin").measure(sums)
-print(*(f"{one:08x}" for one in sums))
-"""
 
 
 async def measure_instructions(place: Place = HERE) -> Instructions:
     """Return how the user's own runs compute the instructions. Raises a QuorateError."""
-    files = (RunFile("ask.py", _SCRIPT), RunFile("instructions.bin", (FOLDER / "instructions.bin").read_bytes()))
-    task = make_own_task(SECOND_EDITION.entry(), EnvironmentLock(conda=(), wheels=()), files, (), Limits(fuel=FUEL_MAX))
-    async with open_own_engine(place) as engine:
-        done = await engine.run(task)
+    if place.cluster and place.cluster.processors:  # a job of its own would have to wait in the queue
+        done = place.cluster.processors[-1]
+    else:
+        async with open_own_engine(place) as engine:
+            done = await engine.run(make_processor_task())
     with contextlib.suppress(msgspec.MsgspecError):
         return msgspec.convert(
             dict(zip(KINDS, done.output.decode(errors="replace").split(), strict=False)), Instructions

@@ -12,6 +12,7 @@ from quorate.execute.native.own_tasks import make_own_task
 from quorate.execute.native.store import NativeStore
 from quorate.execute.slurm import engine
 from quorate.execute.slurm.cluster import Cluster
+from quorate.execute.slurm.commands import Options
 from quorate.execute.slurm.worker import NodeResult
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.trap import RunStatus
@@ -38,7 +39,7 @@ async def run_killed_script(tmp_path, monkeypatch, states, notes):
     (tmp_path / "killed").write_bytes(msgspec.msgpack.encode(NodeResult(killed, "tracer")))
     (tmp_path / "states").write_text("\n".join(states) + "\n")
     slurm = engine.SlurmScripts(
-        NativeStore(), Cluster((), "on-1", tmp_path / "spool", lambda _, line: notes.append(line))
+        NativeStore(), Cluster(Options(), "on-1", tmp_path / "spool", lambda _, line: notes.append(line))
     )
     slurm.lack = ""
     lock = EnvironmentLock(conda=(), wheels=())

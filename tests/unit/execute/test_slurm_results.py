@@ -36,7 +36,7 @@ class Slurm:
     """Each job leaves `result` at once. `squeue` shows `states` in turn, and repeats the last one."""
 
     def __init__(self, spool):
-        self.cluster = Cluster((), "on-1", spool, lambda label, line: None, needs_walls=True)
+        self.cluster = Cluster(commands.Options(), "on-1", spool, lambda label, line: None, needs_walls=True)
         self.result = SUCCESS
         self.states = ["COMPLETED"]
         self.arrays = []
@@ -153,7 +153,6 @@ async def test_a_job_may_be_requeued_more_than_once(slurm):
         (subprocess.CompletedProcess([], 1, b"7\n", b"no such\npartition"), "no such partition"),
         (subprocess.CompletedProcess([], 0, b"7 days of downtime\n", b""), "has submitted nothing"),
         (FileNotFoundError(), "sbatch is not installed"),
-        (subprocess.TimeoutExpired("sbatch", 1), "sbatch did not respond"),
     ],
 )
 async def test_a_failed_submission_ends_the_step(slurm, monkeypatch, answer, words):
@@ -186,7 +185,7 @@ def test_a_requeued_job_that_crashes_leaves_no_earlier_result(tmp_path, monkeypa
 
 def test_a_cancellation_selects_exactly_the_jobs_of_this_run(slurm, monkeypatch):
     monkeypatch.setenv("SCANCEL_STATE", "PENDING")
-    commands.cancel_jobs("on-1")
+    commands.cancel_jobs("on-1", "")
     ((words, variables),) = slurm.calls
     assert words == ["scancel", f"--user={os.getuid()}", "--name=on-1"]
     assert "SCANCEL_STATE" not in variables
@@ -205,7 +204,7 @@ def test_options_that_would_lose_the_jobs_are_refused(text):
 def test_memory_is_requested_unless_the_user_has_chosen_it(monkeypatch, text, variable, is_added):
     if variable:
         monkeypatch.setenv("SBATCH_MEM_PER_CPU", variable)
-    assert ("--mem=512M" in commands.add_resources(commands.parse_options(text), 1, 512)) == is_added
+    assert ("--mem=512M" in commands.add_resources(commands.parse_options(text), 1, 512).others) == is_added
 
 
 async def test_an_element_that_is_prepared_later_joins_the_same_array(slurm):

@@ -25,6 +25,7 @@ from typing import Any
 
 import msgspec
 
+from quorate.api.error_codes import problem_of
 from quorate.cli.hosts import messages
 from quorate.cli.hosts.messages import PIECE_BYTES, FileEntry, Listing, Pieces, State, Status
 from quorate.cli.ssh.installer import StepFailed, serve_requests
@@ -120,7 +121,7 @@ class HostedRun:
         wanted = msgspec.msgpack.decode(pieces, type=Pieces).pieces
         return Pieces([messages.read_piece(self._tree / piece.path, piece) for piece in wanted])
 
-    def cancel(self, has_slurm: bool) -> Status:
+    def cancel(self, has_slurm: bool, clusters: str = "") -> Status:
         if self._find_state() in ("running", "lost"):
             (self.folder / "cancel").touch()
         deadline = time.monotonic() + CANCEL_S
@@ -129,7 +130,7 @@ class HostedRun:
                 raise WorldError("the run is still being stopped", fix="run quorate cancel again")
             time.sleep(POLL_S)
         if has_slurm and shutil.which("scancel"):
-            commands.cancel_jobs(self.folder.name)
+            commands.cancel_jobs(self.folder.name, clusters)
         return self.status()
 
     def record_results(self, saved: Iterable[Path]) -> None:
@@ -211,7 +212,7 @@ def main(name: str) -> None:
         try:
             return msgspec.to_builtins(getattr(run, request["step"])(*files, **request["arguments"]))
         except QuorateError as fault:
-            raise StepFailed(fault.message, fault.fix, type(fault).__name__) from None
+            raise StepFailed(fault.message, fault.fix, problem_of(fault).title) from None
         except OSError as fault:
             said = f"{fault.filename or run.folder}: {fault.strerror}"
             fix = f"set {VARIABLE} there to another directory"

@@ -35,8 +35,17 @@ class Connection:
     def ask_status(self, offsets: tuple[int, int] | None = None, *, waits: bool = False) -> Status:
         return self._session.request("status", {"offsets": offsets, "waits": waits}, Status)
 
-    def cancel(self, *, has_slurm: bool) -> Status:
-        return self._session.request("cancel", {"has_slurm": has_slurm}, Status)
+    def cancel(self, ticket: Ticket) -> Status:
+        return self._session.request("cancel", {"has_slurm": ticket.has_slurm, "clusters": ticket.clusters}, Status)
+
+    def cancel_replaced(self, earlier: Ticket, later: Ticket) -> None:
+        """Cancel the jobs of an earlier command. A misspelt cluster must not block the command that corrects it."""
+        try:
+            self.cancel(earlier)
+        except WorldError as fault:
+            if earlier.clusters in ("", later.clusters):
+                raise
+            render.note_field("note", f"no job was cancelled on {earlier.clusters}: {fault.message}")
 
     def list_results(self) -> dict[str, FileEntry]:
         return self._session.request("results", {}, Listing).files

@@ -79,7 +79,7 @@ def save_result(ticket: Ticket, out: Path | None, *, is_json: bool) -> int:
 
 def cancel(ticket: Ticket, *, is_json: bool) -> int:
     with connect(ticket, is_quiet=is_json) as connection:
-        status = connection.cancel(has_slurm=ticket.has_slurm)
+        status = connection.cancel(ticket)
     ticket.is_collected = True
     ticket.save()
     if is_json:

@@ -13,6 +13,8 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
+from quorate.execute.slurm.commands import Options
+
 PROJECT, GIVEN, MADE, OUT = "project", "given", "made", "out"
 """The copy of the project; other inputs; what the user's side must still sign or merge; the --out of a rerun."""
 BUNDLE, SIGNATURE, OWN_FILES = f"{MADE}/bundle.zip", f"{MADE}/signature", f"{MADE}/own-files"
@@ -36,7 +38,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     folder: str
     words: tuple[str, ...]
     options: tuple[dict[str, object], dict[str, object]]
-    slurm: tuple[str, ...] | None
+    slurm: Options | None
     is_json: bool
     typed: tuple[str, ...] = ()
     clock_ms: int | None = None

@@ -24,7 +24,7 @@ class Ticket(msgspec.Struct, kw_only=True):
 
     `places` has the local directory for each folder of the tree that may get results. `named` are the files that the
     command names, and `disclosed` those of `--disclose`. `bundle` is to be written, or signed if it has a `bundle_id`.
-    `report` is the place of a rerun's page.
+    `report` is the place of a rerun's page. `clusters` is the value of Slurm's -M.
     """
 
     id: str
@@ -41,6 +41,7 @@ class Ticket(msgspec.Struct, kw_only=True):
     disclosed: tuple[str, ...] = ()
     withheld: tuple[str, ...] = ()
     has_slurm: bool = False
+    clusters: str = ""
     is_json: bool = False
     is_collected: bool = True
 

@@ -1,11 +1,13 @@
-"""Makes the task of a script of Quorate itself, whose result must be the same on all machines."""
+"""Makes the task of a script of Quorate itself, with a fixed clock and seed."""
 
 from __future__ import annotations
 
 import os
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute.engine import Limits, Task
+from quorate.execute.determinism.pinning import FOLDER
+from quorate.execute.engine import FUEL_MAX, Limits, Task
+from quorate.execute.native.editions import SECOND_EDITION
 from quorate.model.codec import encode
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.program import NATIVE
@@ -14,6 +16,18 @@ from quorate.model.units import Millis
 from quorate.model.workspace import RunFile, Workspace
 
 CLOCK_MS = Millis(1_700_000_000_000)
+_PROCESSOR_SCRIPT = b"""import ctypes
+sums = (ctypes.c_uint32 * 3)()
+ctypes.CDLL("./instructions.bin").measure(sums)
+print(*(f"{one:08x}" for one in sums))
+"""
+
+
+def make_processor_task() -> Task:
+    """Return the task that prints checksums of the instructions in which processors differ."""
+    library = RunFile("instructions.bin", (FOLDER / "instructions.bin").read_bytes())
+    files = (RunFile("ask.py", _PROCESSOR_SCRIPT), library)
+    return make_own_task(SECOND_EDITION.entry(), EnvironmentLock(conda=(), wheels=()), files, (), Limits(fuel=FUEL_MAX))
 
 
 def make_own_task(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import os
 import re
@@ -27,11 +28,32 @@ ENDS = {
     "TIMEOUT": "pass a longer --time in --slurm",
 }
 """The states after which a job does not run again, and what the user must change."""
-_RESERVED = ("array", "chdir", "clusters", "error", "job-name", "output", "test-only", "wait", "wrap")
-_RESERVED_LETTERS = "aDMeJoW"
+_RESERVED = ("chdir", "error", "job-name", "output", "test-only", "wait", "wrap")
+_RESERVED_LETTERS = "-[HIkOQsv]*[DeJoW]|-[HIkOQsv]+[aM]"
+"""A letter may follow those of flags in one word."""
 _MEMORY_VARIABLES = ("SBATCH_MEM_PER_CPU", "SBATCH_MEM_PER_NODE")
-_HARMFUL_VARIABLES = ("SQUEUE_", "SCANCEL_", "SBATCH_WAIT", "SBATCH_CLUSTERS")
+_HARMFUL_VARIABLES = ("SQUEUE_", "SCANCEL_", "SBATCH_WAIT")
 """A user's defaults, such as SQUEUE_PARTITION, would hide jobs."""
+ARRAY_LIMIT = "MaxArraySize"
+CLUSTER_LIMIT = "MaxJobCount"
+_SUBMIT_LIMIT = r"\b(?:Assoc|QOS)(?:Grp|Max)SubmitJob\w+|\bMaxSubmitJobsPerAccount"
+_LOST_RESPONSE = r"Socket timed out|Zero Bytes were transmitted|\((?:send|receive|shutdown) failure\)"
+
+
+class LimitReached(WorldError):
+    """Slurm has rejected an array because of its size or the number of queued jobs. `limit` has Slurm's name for it."""
+
+
+class NoResponse(WorldError):
+    """A program of Slurm got no response, so its request may or may not have been carried out."""
+
+
+class Options(NamedTuple):
+    """The value of `--slurm`. `clusters` is that of -M. `throttle` has the form %N, or is empty."""
+
+    others: tuple[str, ...] = ()
+    clusters: str = ""
+    throttle: str = ""
 
 
 class JobState(NamedTuple):
@@ -42,65 +64,90 @@ class JobState(NamedTuple):
     reason: str
 
 
-def parse_options(text: str) -> tuple[str, ...]:
-    """Split the value of `--slurm` into words. Raises InvalidField for an option that Quorate must set itself."""
+def parse_options(text: str) -> Options:
+    """Parse the value of `--slurm`. Raises InvalidField for an option that Quorate must set itself."""
+    parser = argparse.ArgumentParser(add_help=False, exit_on_error=False)
+    parser.add_argument("-M", "--clusters", default="")
+    parser.add_argument("-a", "--array", default="")
     try:
-        words = tuple(shlex.split(text))
-    except ValueError as fault:
-        raise InvalidField(f"the options cannot be parsed: {fault}", field="slurm", fix="close the quotes") from None
+        words = shlex.split(text)
+        _refuse_reserved(words)
+        known, others = parser.parse_known_args(words)
+    except (ValueError, argparse.ArgumentError) as fault:
+        raise InvalidField(f"the options cannot be parsed: {fault}", field="slurm", fix="correct them") from None
+    if not re.fullmatch("(%[1-9][0-9]*)?", known.array):
+        fix = "let --seeds or --each make the array; --array=%2 runs at most two jobs at once"
+        raise InvalidField("Quorate numbers its jobs itself, so --array takes only a throttle", field="slurm", fix=fix)
+    return Options(tuple(others), known.clusters, known.array)
+
+
+def _refuse_reserved(words: Sequence[str]) -> None:
     for word in words:
         name = word.partition("=")[0]  # sbatch also accepts the beginning of a name
         is_reserved = name.startswith("--") and any(f"--{one}".startswith(name) for one in _RESERVED)
-        if is_reserved or word == ":" or re.match(f"-[{_RESERVED_LETTERS}]", word):
-            fix = "omit it; --seeds and --each make an array"
-            raise InvalidField(f"Quorate cannot follow jobs that have {name[:40]}", field="slurm", fix=fix)
-    return words
+        if is_reserved or word == ":" or re.match(_RESERVED_LETTERS, word):
+            raise InvalidField(f"Quorate cannot follow jobs that have {name[:40]}", field="slurm", fix="omit it")
 
 
-def submit_array(command: Sequence[str], folder: Path, count: int, name: str, options: Sequence[str]) -> str:
+def submit_array(command: Sequence[str], folder: Path, count: int, name: str, options: Options) -> str:
     """Run `command` so many times in `folder`, and return the id of the array. Raises WorldError."""
     # With --wrap first, sbatch refuses a stray word instead of taking it for the script.
-    words = [f"--wrap=exec {shlex.join(command)}", "--parsable", "--requeue", *options, f"--array=0-{count - 1}"]
-    words += [f"--job-name={name}", f"--chdir={folder}", "--output=%a.log", "--error=%a.log"]
-    answer = _call("sbatch", words, "correct --slurm, --memory-mib or --cores, and run the command again")
+    words = [f"--wrap=exec {shlex.join(command)}", "--parsable", "--requeue", *options.others]
+    words += [f"--array=0-{count - 1}{options.throttle}", f"--job-name={name}", f"--chdir={folder}"]
+    words += ["--output=%a.log", "--error=%a.log"]
+    fix = "correct --slurm, --memory-mib or --cores, and run the command again"
+    answer = _call("sbatch", words, options.clusters, fix)
     if not (found := re.search(r"(?m)^\d+(?=;|$)", answer)):
         raise WorldError(f"sbatch has submitted nothing: {_shorten(answer)}", field="slurm", fix="correct --slurm")
     return found[0]
 
 
-def add_resources(options: Sequence[str], cores: int, memory_mib: int) -> list[str]:
+def add_resources(options: Options, cores: int, memory_mib: int) -> Options:
     """Return the options with what a job needs. Those of the user win, because some clusters prescribe their form."""
-    has_memory = any(re.match("--mem(-per-|=|$)", word) for word in options) or os.environ.keys() & _MEMORY_VARIABLES
-    return [f"--cpus-per-task={cores}", *([] if has_memory else [f"--mem={memory_mib}M"]), *options]
+    words = options.others
+    has_memory = any(re.match("--mem(-per-|=|$)", word) for word in words) or os.environ.keys() & _MEMORY_VARIABLES
+    memory = [] if has_memory else [f"--mem={memory_mib}M"]
+    return options._replace(others=(f"--cpus-per-task={cores}", *memory, *words))
 
 
-def list_jobs(name: str) -> dict[tuple[str, int], JobState]:
+def list_jobs(name: str, clusters: str) -> dict[tuple[str, int], JobState]:
     """Return the user's jobs with this name, by the name of their folder and their index. Raises WorldError."""
     words = ["--all", "--array", "--noheader", "--states=all", "--format=%K|%F|%T|%r|%Z", *_select(name)]
-    rows = re.findall(r"(?m)^(\d+)\|(\d+)\|(\w+)\|([^|\n]*)\|(.*)$", _call("squeue", words, "try again later"))
+    rows = re.findall(r"(?m)^(\d+)\|(\d+)\|(\w+)\|([^|\n]*)\|(.*)$", _call("squeue", words, clusters))
     return {
         (Path(folder).name, int(index)): JobState(f"{array}_{index}", state, _shorten(reason))
         for index, array, state, reason, folder in rows
     }
 
 
-def recall_state(job: str) -> str:
+def has_queued_jobs(clusters: str) -> bool:
+    """Return whether the user has any job that waits or runs. Raises WorldError."""
+    words = ["--all", "--noheader", "--format=%F", f"--user={os.getuid()}"]
+    return bool(re.search(r"(?m)^\d", _call("squeue", words, clusters)))
+
+
+def recall_state(job: str, name: str, clusters: str) -> str:
     """Return the state of a job that has left the queue, or "" if the cluster keeps no accounts."""
+    words = ["--allocations", "--noheader", "--parsable2", "--format=State", f"--jobs={job}", *_select(name)]
     with contextlib.suppress(WorldError, IndexError):
-        return _call("sacct", ["--allocations", "--noheader", "--parsable2", "--format=State", "-j", job]).split()[0]
+        return _call("sacct", words, clusters).split()[0]
     return ""
 
 
-def cancel_jobs(name: str) -> None:
-    """Raises WorldError."""
-    _call("scancel", _select(name), f"run scancel --name={name} there")
+def cancel_jobs(name: str, clusters: str) -> None:
+    """Cancel the user's jobs with this name. Raises WorldError."""
+    _call("scancel", _select(name), clusters, f"run scancel --name={name} there")
 
 
 def _select(name: str) -> list[str]:
     return [f"--user={os.getuid()}", f"--name={name}"]
 
 
-def _call(program: str, words: Sequence[str], fix: str = "") -> str:
+def _call(program: str, words: Sequence[str], clusters: str, fix: str = "try again later") -> str:
+    # All programs must ask the cluster to which sbatch submits, but only sbatch reads both variables.
+    clusters = clusters or os.environ.get("SLURM_CLUSTERS") or os.environ.get("SBATCH_CLUSTERS", "")
+    if clusters:
+        words = [*words, f"--clusters={clusters}"]
     variables = {name: value for name, value in os.environ.items() if not name.startswith(_HARMFUL_VARIABLES)}
     try:
         done = subprocess.run(
@@ -110,10 +157,26 @@ def _call(program: str, words: Sequence[str], fix: str = "") -> str:
         fix = "use a login node of the cluster, and put Slurm on the PATH in its ~/.bashrc"
         raise WorldError(f"the program {program} is not installed", field="slurm", fix=fix) from None
     except subprocess.TimeoutExpired:
-        raise WorldError(f"{program} did not respond in {COMMAND_S} s", field="slurm", fix="try again later") from None
+        raise NoResponse(f"{program} did not respond in {COMMAND_S} s", field="slurm", fix="try again later") from None
     if done.returncode:
-        raise WorldError(_shorten(done.stderr.decode(errors="replace")) or f"{program} failed", field="slurm", fix=fix)
+        raise _classify_failure(done.stderr.decode(errors="replace").strip() or f"{program} failed", fix)
     return done.stdout.decode(errors="replace")
+
+
+def _classify_failure(printed: str, fix: str) -> WorldError:
+    """Return the error for what a program of Slurm has printed. Its exit code is 1 for every cause."""
+    message = _shorten(printed)
+    last_line = printed.rpartition("\n")[2]  # sbatch also prints the failures after which it has tried again
+    if re.search(_LOST_RESPONSE, last_line):
+        return NoResponse(message, field="slurm", fix="try again later")
+    if "Invalid job array specification" in printed:
+        return LimitReached(message, field="slurm", limit=ARRAY_LIMIT, fix="use a cluster that allows job arrays")
+    if re.search("Resource temporarily unavailable|MaxJobCount", last_line):
+        return LimitReached(message, field="slurm", limit=CLUSTER_LIMIT, fix="try again later")
+    if found := re.search(_SUBMIT_LIMIT, printed):
+        fix = "pass another --account or --qos in --slurm, or wait for the jobs of your group"
+        return LimitReached(message, field="slurm", limit=found[0], fix=fix)
+    return WorldError(message, field="slurm", fix=fix)
 
 
 def _shorten(text: str) -> str:

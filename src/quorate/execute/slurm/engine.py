@@ -1,7 +1,10 @@
 """An engine that prepares packages on this machine, and has Slurm run each sandbox.
 
-Tasks that arrive together become one array. The spool has a folder for each array, and for each task a link to its
-element, which is named by the task's digest. So a later process finds the jobs and the results of one that was killed.
+Tasks that arrive together become one array, or several if Slurm's limits require it. Those limits are learnt from its
+rejections, because they have many sources, which a user often cannot read.
+
+The spool has a folder for each array, and for each task a link to its element, which is named by the task's digest. So
+a later process finds the jobs and the results of one that was killed.
 """
 
 from __future__ import annotations
@@ -28,8 +31,8 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.slurm import commands, worker
 from quorate.execute.slurm.cluster import Cluster
-from quorate.execute.slurm.commands import ENDS, JobState
-from quorate.files.file_formatting import plural, printable
+from quorate.execute.slurm.commands import ARRAY_LIMIT, CLUSTER_LIMIT, ENDS, JobState, LimitReached, NoResponse
+from quorate.files.file_formatting import plural, printable, some
 from quorate.files.user_cache import cache_folder
 from quorate.model.step_array import ELEMENTS_MAX
 from quorate.model.trap import RunStatus
@@ -45,6 +48,10 @@ NEWS_S = 30
 _NEVER_STARTED = "left the queue before it started, as a cancelled one does"
 LATE_FILE_S = 90
 """A client of NFS may remember for a minute that a file was missing."""
+LATE_JOB_S = 90
+"""A busy controller may still accept an array after sbatch has given up."""
+WINDOW_S_MAX = 300
+"""Other jobs come and go, so what a rejection has shown about the room in the queue holds no longer than this."""
 
 
 @dataclass
@@ -67,6 +74,14 @@ class SlurmScripts(NativeScripts):
         self._jobs: list[_Job] = []
         self._polling: asyncio.Task[None] | None = None
         self._news = ("", time.monotonic())
+        self._began = time.monotonic()
+        self._array_max = ELEMENTS_MAX
+        self._limit = "throttle" if cluster.options.throttle else ""
+        """The reason for which the queue must be seen before each submission."""
+        self._window = ELEMENTS_MAX
+        """The queue has room for at most so many jobs of this run, until `_window_ends_at`."""
+        self._window_ends_at = 0.0
+        self._paused_until = 0.0
 
     async def close(self) -> None:
         """Stop waiting. The jobs go on, so that their work is not lost."""
@@ -93,25 +108,65 @@ class SlurmScripts(NativeScripts):
     def _list_waiting(self) -> list[_Job]:
         return [job for job in self._jobs if not job.end.done()]
 
+    def _list_unsubmitted(self) -> list[_Job]:
+        return [job for job in self._list_waiting() if not job.place]
+
     async def _poll(self) -> None:
         began = time.monotonic()
         count = 0
         try:
             while before := len(self._list_waiting()):
                 await asyncio.sleep(min(POLL_S_MAX, POLL_S + (time.monotonic() - began) / 200))
-                if len(self._list_waiting()) <= before:
-                    await self._submit([job for job in self._list_waiting() if not job.place][:ELEMENTS_MAX])
+                is_complete = len(self._list_waiting()) <= before
+                states = await self._query() if count % POLLS_PER_QUERY == 0 and (count or self._limit) else None
                 count += 1
-                states = await self._query() if count % POLLS_PER_QUERY == 0 else None
                 for job in self._list_waiting():
                     self._check(job, states)
+                if is_complete and not (self._limit and states is None):
+                    await self._fill_queue(states)
         except Exception as fault:  # otherwise its callers would wait for ever
             for job in self._list_waiting():
                 job.end.set_exception(fault)
 
-    async def _submit(self, jobs: list[_Job]) -> None:
-        if not jobs:
-            return
+    async def _fill_queue(self, states: dict[tuple[str, int], JobState] | None) -> None:
+        """Submit as many of the waiting tasks as the known limits allow."""
+        if time.monotonic() > self._window_ends_at:
+            self._window = ELEMENTS_MAX
+        if states is None:
+            queued = sum(job.place is not None for job in self._list_waiting())
+        else:  # a job whose result has arrived may still be in the queue
+            queued = sum(one.state not in ENDS for one in states.values())
+        arrays: dict[str, int] = {}
+        count_max = ELEMENTS_MAX
+        while jobs := self._choose_batch(queued)[:count_max]:
+            try:
+                arrays[await self._submit(jobs)] = len(jobs)
+                queued += len(jobs)
+            except LimitReached as fault:
+                await self._learn_limit(fault, len(jobs), queued)
+                count_max = len(jobs) // 2
+            except NoResponse as fault:
+                self._cluster.progress("slurm", f"{fault.message}; looking for the jobs before submitting them again")
+                self._paused_until = time.monotonic() + LATE_JOB_S
+                for job in jobs:
+                    job.is_adopted = True
+        if total := sum(arrays.values()):
+            line = f"submitted as {'jobs' if len(arrays) > 1 else 'job'} {some([*arrays])}"
+            self._cluster.progress("slurm", line + (f", with {total:,} elements" if total > 1 else ""))
+
+    def _choose_batch(self, queued: int) -> list[_Job]:
+        """Return the tasks of the next array, or none while it must wait."""
+        # Slurm applies a throttle to each array, so it holds for the run only if one array is queued at a time.
+        if time.monotonic() < self._paused_until or (queued and self._cluster.options.throttle):
+            return []
+        jobs = self._list_unsubmitted()
+        room = self._window - queued
+        if room < min(len(jobs), self._window / 4):  # many small arrays would burden the controller
+            return []
+        return jobs[: min(room, self._array_max)]
+
+    async def _submit(self, jobs: list[_Job]) -> str:
+        """Submit the jobs as one array, and return its id. After NoResponse they keep their places."""
         cluster = self._cluster
         cluster.spool.mkdir(mode=0o700, exist_ok=True)
         folder = Path(tempfile.mkdtemp(prefix="array-", dir=cluster.spool))
@@ -125,18 +180,48 @@ class SlurmScripts(NativeScripts):
         memory_mib = max(task.limits.memory_bytes for task in tasks) // MIB + WORKER_MIB
         options = commands.add_resources(cluster.options, max(task.limits.cpu_cores for task in tasks), memory_mib)
         command = (sys.executable, "-P", "-m", worker.__name__, str(folder))
-        array = await asyncio.to_thread(commands.submit_array, command, folder, len(jobs), cluster.name, options)
-        cluster.progress("slurm", f"submitted as job {array}" + (f", with {len(jobs):,} elements" if jobs[1:] else ""))
+        try:
+            return await asyncio.to_thread(commands.submit_array, command, folder, len(jobs), cluster.name, options)
+        except WorldError as fault:
+            if not isinstance(fault, NoResponse):
+                for job in jobs:
+                    job.place = None
+                    job.link.unlink(missing_ok=True)
+                shutil.rmtree(folder)
+            raise
+
+    async def _learn_limit(self, fault: LimitReached, count: int, queued: int) -> None:
+        """Record that Slurm has rejected `count` more jobs. Raise the `fault` if waiting cannot help."""
+        if fault.limit == ARRAY_LIMIT:
+            if count == 1:
+                raise fault
+            self._array_max = count // 2
+            return
+        # The limit may be 0, unless Slurm has accepted a job of this run, or other jobs explain the rejection.
+        may_be_zero = count == 1 and not (queued or self._cluster.sandboxes or fault.limit == CLUSTER_LIMIT)
+        if may_be_zero and not await asyncio.to_thread(commands.has_queued_jobs, self._cluster.options.clusters):
+            raise fault
+        if self._limit != fault.limit:
+            self._cluster.progress(
+                "slurm", f"the queue is limited ({fault.limit}), so jobs are submitted as others end"
+            )
+        self._limit = fault.limit
+        self._window = queued + count - 1
+        self._window_ends_at = time.monotonic() + min(WINDOW_S_MAX, (time.monotonic() - self._began) / 2)
 
     async def _query(self) -> dict[tuple[str, int], JobState] | None:
         """Return the states of the jobs, or None while the controller is down, which does not stop them."""
         try:
-            states = await asyncio.to_thread(commands.list_jobs, self._cluster.name)
+            states = await asyncio.to_thread(commands.list_jobs, self._cluster.name, self._cluster.options.clusters)
         except WorldError as fault:
+            if not (self._cluster.sandboxes or self._window_ends_at or any(job.place for job in self._jobs)):
+                raise  # Slurm has never responded, so an option such as -M may be wrong
             self._tell(f"{fault.message}; still waiting")
             return None
         active = (one for one in states.values() if one.state not in ENDS)
         counts = Counter(one.state.lower() + (f" ({one.reason})" if one.reason != "None" else "") for one in active)
+        if self._limit:
+            counts.update(f"waiting for room in the queue ({self._limit})" for _ in self._list_unsubmitted())
         self._tell(", ".join(f"{plural(count, 'job')} {text}" for text, count in sorted(counts.items())))
         return states
 
@@ -168,13 +253,16 @@ class SlurmScripts(NativeScripts):
                 self._cluster.progress("slurm", f"job {listed.job} was requeued ({listed.reason}), and starts again")
             job.ended_at = 0.0
             job.is_adopted = False
-        elif job.is_adopted:  # it has failed before this command, which therefore tries again
-            job.place = job.seen = None
-            job.is_adopted = False
+        elif job.is_adopted:  # it has failed before this command, or was never accepted, so it is submitted again
+            if time.monotonic() >= self._paused_until:
+                job.place = job.seen = None
+                job.is_adopted = False
         elif not job.ended_at:
             job.ended_at = time.monotonic()
         else:
-            state = listed.state if listed else commands.recall_state(job.seen.job) if job.seen else ""
+            state = listed.state if listed else ""
+            if job.seen and not listed:
+                state = commands.recall_state(job.seen.job, self._cluster.name, self._cluster.options.clusters)
             # Slurm keeps no record of an element that is cancelled while it waits. A listing refreshes NFS's cache.
             if not (state or result) and f"{place.name}.log" not in os.listdir(place.parent):
                 state = _NEVER_STARTED
@@ -187,6 +275,8 @@ class SlurmScripts(NativeScripts):
 
     def _deliver(self, job: _Job, place: Path, result: worker.NodeResult) -> None:
         self._cluster.sandboxes.add(result.sandbox)
+        if result.processor and result.processor.status is RunStatus.SUCCESS:
+            self._cluster.processors.append(result.processor)
         if result.done.status is not RunStatus.SUCCESS:  # higher limits may give another end
             job.link.unlink(missing_ok=True)
         if job.task.result_folder and place.with_suffix(".files").exists():

@@ -20,6 +20,7 @@ import msgspec
 from quorate.errors import PolicyRefused, QuorateError
 from quorate.execute.engine import Execution, Task
 from quorate.execute.native.engine import NativeScripts
+from quorate.execute.native.own_tasks import make_processor_task
 from quorate.execute.native.selftest import self_test_once
 from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.backend import choose_own_backend
@@ -39,13 +40,17 @@ class Batch(NamedTuple):
 
 
 class NodeResult(msgspec.Struct, frozen=True):
-    """How a task ended, and the back end that ran it. Its large files are in the folder `N.files`."""
+    """How a task ended, and the back end that ran it. Its large files are in the folder `N.files`.
+
+    The first element of an array also tests its `processor`.
+    """
 
     done: Execution
     sandbox: str
+    processor: Execution | None = None
 
 
-async def _run(batch: Batch, place: Path) -> Execution:
+async def _run(batch: Batch, place: Path) -> NodeResult:
     if batch.needs_walls and choose_own_backend().is_unconfined:
         said = "it has neither user namespaces nor Landlock, so a malicious script could reach your files"
         raise PolicyRefused(said, fix="read its code, and add --allow weak-sandbox")
@@ -58,11 +63,12 @@ async def _run(batch: Batch, place: Path) -> Execution:
     try:
         await engine.start()
         engine.lack = engine.lack or await self_test_once(engine.store)
+        processor = await engine.run(make_processor_task()) if place.name == "0" else None
         running = asyncio.ensure_future(engine.run(task))
         while not (await asyncio.wait([running], timeout=None if batch.tasks[1:] else GLIMPSE_S))[0]:
             with contextlib.suppress(OSError), open_replacement(place.with_suffix(".glimpse"), sync=None) as file:
                 file.write(msgspec.msgpack.encode(engine.glimpse(task.id)))
-        return running.result()
+        return NodeResult(running.result(), choose_own_backend().name, processor)
     finally:
         await engine.close()
 
@@ -73,11 +79,12 @@ def main(folder: Path) -> None:
     batch: Batch = pickle.loads((folder / BATCH).read_bytes())
     os.environ.update(batch.variables)
     try:
-        done = asyncio.run(_run(batch, place))
+        result = asyncio.run(_run(batch, place))
     except QuorateError as fault:
         done = Execution(status=RunStatus.WORKER_DEATH, failure=f"the node {os.uname().nodename} failed: {fault}")
+        result = NodeResult(done, choose_own_backend().name)
     with open_replacement(place.with_suffix(".result")) as file:
-        file.write(msgspec.msgpack.encode(NodeResult(done, choose_own_backend().name)))
+        file.write(msgspec.msgpack.encode(result))
 
 
 if __name__ == "__main__":

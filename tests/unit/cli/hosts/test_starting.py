@@ -14,7 +14,7 @@ from quorate.cli.hosts.tickets import find_ticket
 from quorate.cli.options.bundle_options import InputOptions, RerunOptions, RunResultOptions
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
-from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnsentFiles, UserError
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnsentFiles, UserError, WorldError
 from quorate.publishing.project_record import read_clock_ms
 from quorate.scripts.request import RunRequest
 
@@ -64,12 +64,25 @@ def test_a_failed_saved_or_lost_run_can_be_replaced(hosted, drivers, code, is_co
 
 def test_only_another_command_cancels_the_slurm_jobs_of_a_lost_run(hosted):
     cancelled = []
-    hosted.cancel = lambda has_slurm: cancelled.append(has_slurm)
+    hosted.cancel = lambda has_slurm, clusters: cancelled.append(has_slurm)
     start(slurm="")
     start(slurm="")
     assert not cancelled
     start("--fast")
     assert cancelled == [True]
+
+
+def test_jobs_are_cancelled_on_their_own_cluster_and_a_misspelt_one_blocks_nothing(hosted, drivers, capfd):
+    def cancel(has_slurm, clusters):
+        raise WorldError(f"there is no cluster {clusters}")
+
+    hosted.cancel = cancel
+    start(slurm="-M nroth")
+    with pytest.raises(WorldError, match="no cluster nroth"):
+        start("--fast", slurm="-M nroth")
+    start(slurm="-M north")
+    assert "no job was cancelled on nroth" in capfd.readouterr().err
+    assert (len(drivers), find_ticket(None, None).clusters) == (2, "north")
 
 
 def test_the_host_gets_the_clock_of_the_project_and_the_names_of_unsent_files(hosted, capfd):
