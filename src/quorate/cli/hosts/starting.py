@@ -145,6 +145,7 @@ def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, comp
     ).hexdigest()
     ticket = replace(ticket, directory=os.getcwd(), is_json=order.is_json, is_collected=False)
     ticket.has_slurm = order.slurm is not None
+    ticket.clusters = order.slurm.clusters if order.slurm else ""
     with connect(ticket, is_quiet=order.is_json) as connection:
         status = connection.ask_status()
         is_pending = status.state == "running" or (status.exit_code is not None and not earlier.is_collected)
@@ -162,7 +163,7 @@ def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, comp
             if unsent := files.list_unsent():
                 render.note_field("note", f"not sent: {some(unsent, 8)}; --file and --dir send them")
             if earlier.has_slurm and status.key != ticket.key:  # otherwise this run takes those jobs over
-                connection.cancel(has_slurm=True)
+                connection.cancel_replaced(earlier, ticket)
             connection.send(Listing(ticket.sent, files.folders, files.links), files.places)
             ticket.save()
             foreground.on_interruption(following.describe_detachment(ticket))
