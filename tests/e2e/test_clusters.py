@@ -27,7 +27,7 @@ print(open("cache.txt").read())
 
 @pytest.fixture(scope="module")
 def cluster():
-    with open_cluster() as opened:
+    with open_cluster(settings="MaxArraySize=5\n") as opened:
         yield opened
 
 

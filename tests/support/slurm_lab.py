@@ -36,7 +36,6 @@ SelectType=select/cons_tres
 SelectTypeParameters=CR_CPU_Memory
 SlurmdParameters=config_overrides
 ReturnToService=2
-MaxArraySize=5
 NodeName=node1 NodeAddr=node1.test CPUs=1 RealMemory=4000
 NodeName=node2 NodeAddr=node2.test CPUs=1 RealMemory=4000
 PartitionName=long Nodes=ALL Default=YES
@@ -51,7 +50,7 @@ def explain_missing():
 class Cluster:
     """Only the laptop has Quorate. `project` is the user's directory there, and `home` her home on the cluster."""
 
-    def __init__(self, lan, wheels):
+    def __init__(self, lan, wheels, settings):
         folder = lan.folder / "slurm"
         self._settings = f"SLURM_CONF={folder}/slurm.conf"
         self.lab = lab = Lab(
@@ -70,7 +69,7 @@ class Cluster:
         like_macos = (ROOT / "tests/support/without_linux.py").read_text().replace("sys.modules[module] = None", "pass")
         ssh_lab.write_program(lab.folder / "macos/sitecustomize.py", f"{like_macos}\n")
         (folder / "state").mkdir(parents=True)
-        (folder / "slurm.conf").write_text(SETTINGS.format(folder=folder))
+        (folder / "slurm.conf").write_text(SETTINGS.format(folder=folder) + settings)
         self.nodes = [lan.host("node1"), lan.host("node2")]
         files = " ".join(f"--{name}-file={folder}/munge.{name}" for name in ("key", "pid", "log", "seed"))
         munge = f"mungekey -k {folder}/munge.key && munged --force --socket={folder}/munge.socket {files}"
@@ -127,6 +126,7 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def open_cluster(*wheels):
+def open_cluster(*wheels, settings=""):
+    """Yield a cluster with these further lines in its slurm.conf."""
     with bridged() as lan:
-        yield Cluster(lan, wheels)
+        yield Cluster(lan, wheels, settings)

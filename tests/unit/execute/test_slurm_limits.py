@@ -133,7 +133,7 @@ async def test_a_limit_that_other_jobs_fill_is_awaited(queue):
     queue.queued_max = 2
     queue.foreign_jobs = 9
     await queue.run(3)
-    assert queue.notes[0] == "the queue is limited (AssocMaxSubmitJobLimit), so jobs are submitted as others end"
+    assert queue.notes[0] == "the queue is full (AssocMaxSubmitJobLimit), so jobs are submitted as others end"
 
 
 @pytest.mark.parametrize(
@@ -149,6 +149,7 @@ async def test_a_rejection_that_waiting_cannot_cure_stops_and_leaves_no_job_to_w
     with pytest.raises(WorldError, match=words):
         await queue.run(4)
     assert len(queue.calls) <= 4
+    assert not queue.notes
     assert not list(queue.spool.iterdir())
 
 

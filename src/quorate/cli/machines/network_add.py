@@ -101,9 +101,8 @@ def add(
 ) -> int:
     """Install this release on other machines over SSH, and let them join as providers. Run it on a governor's machine.
 
-    It uses your ssh configuration and keys. A machine needs Linux, Python 3.11 to 3.14 and a package index, but not
-    root. Each gets the runtimes and a systemd user unit. If one fails, the others continue; run the command again to
-    finish the rest.
+    It uses your ssh configuration and keys. A machine needs Linux and a package index, but not root. Each gets the
+    runtimes and a systemd user unit. If one fails, the others continue; run the command again to finish the rest.
 
     Parameters
     ----------

@@ -113,7 +113,8 @@ def add_resources(options: Options, cores: int, memory_mib: int) -> Options:
 def list_jobs(name: str, clusters: str) -> dict[tuple[str, int], JobState]:
     """Return the user's jobs with this name, by the name of their folder and their index. Raises WorldError."""
     words = ["--all", "--array", "--noheader", "--states=all", "--format=%K|%F|%T|%r|%Z", *_select(name)]
-    rows = re.findall(r"(?m)^(\d+)\|(\d+)\|(\w+)\|([^|\n]*)\|(.*)$", _call("squeue", words, clusters))
+    listing = _call("squeue", words, clusters, "correct --slurm, or try again later")
+    rows = re.findall(r"(?m)^(\d+)\|(\d+)\|(\w+)\|([^|\n]*)\|(.*)$", listing)
     return {
         (Path(folder).name, int(index)): JobState(f"{array}_{index}", state, _shorten(reason))
         for index, array, state, reason, folder in rows

@@ -138,6 +138,7 @@ class SlurmScripts(NativeScripts):
             queued = sum(one.state not in ENDS for one in states.values())
         arrays: dict[str, int] = {}
         count_max = ELEMENTS_MAX
+        earlier_limit = self._limit
         while jobs := self._choose_batch(queued)[:count_max]:
             try:
                 arrays[await self._submit(jobs)] = len(jobs)
@@ -150,6 +151,8 @@ class SlurmScripts(NativeScripts):
                 self._paused_until = time.monotonic() + LATE_JOB_S
                 for job in jobs:
                     job.is_adopted = True
+        if self._limit != earlier_limit:
+            self._cluster.progress("slurm", f"the queue is full ({self._limit}), so jobs are submitted as others end")
         if total := sum(arrays.values()):
             line = f"submitted as {'jobs' if len(arrays) > 1 else 'job'} {some([*arrays])}"
             self._cluster.progress("slurm", line + (f", with {total:,} elements" if total > 1 else ""))
@@ -201,10 +204,6 @@ class SlurmScripts(NativeScripts):
         may_be_zero = count == 1 and not (queued or self._cluster.sandboxes or fault.limit == CLUSTER_LIMIT)
         if may_be_zero and not await asyncio.to_thread(commands.has_queued_jobs, self._cluster.options.clusters):
             raise fault
-        if self._limit != fault.limit:
-            self._cluster.progress(
-                "slurm", f"the queue is limited ({fault.limit}), so jobs are submitted as others end"
-            )
         self._limit = fault.limit
         self._window = queued + count - 1
         self._window_ends_at = time.monotonic() + min(WINDOW_S_MAX, (time.monotonic() - self._began) / 2)
