@@ -118,6 +118,8 @@ class SlurmScripts(NativeScripts):
             while before := len(self._list_waiting()):
                 await asyncio.sleep(min(POLL_S_MAX, POLL_S + (time.monotonic() - began) / 200))
                 is_complete = len(self._list_waiting()) <= before
+                if time.monotonic() > self._paused_until:  # before the query, which decides about a lost array
+                    self._paused_until = 0.0
                 states = await self._query() if count % POLLS_PER_QUERY == 0 and (count or self._limit) else None
                 count += 1
                 for job in self._list_waiting():
@@ -160,7 +162,7 @@ class SlurmScripts(NativeScripts):
     def _choose_batch(self, queued: int) -> list[_Job]:
         """Return the tasks of the next array, or none while it must wait."""
         # Slurm applies a throttle to each array, so it holds for the run only if one array is queued at a time.
-        if time.monotonic() < self._paused_until or (queued and self._cluster.options.throttle):
+        if self._paused_until or (queued and self._cluster.options.throttle):
             return []
         jobs = self._list_unsubmitted()
         room = self._window - queued
@@ -253,7 +255,7 @@ class SlurmScripts(NativeScripts):
             job.ended_at = 0.0
             job.is_adopted = False
         elif job.is_adopted:  # it has failed before this command, or was never accepted, so it is submitted again
-            if time.monotonic() >= self._paused_until:
+            if not self._paused_until:
                 job.place = job.seen = None
                 job.is_adopted = False
         elif not job.ended_at:
