@@ -1,6 +1,7 @@
 """What a host gets and returns. A pipe stands for ssh, and a mock of sbatch runs its jobs at once."""
 
 import os
+import shutil
 import sys
 from pathlib import Path
 
@@ -154,3 +155,23 @@ def test_the_host_follows_the_saved_decisions(author):
     author.publish("--on lab --disclose n a.py")
     files = read_bundle()
     assert ("in/p" in files, files["stdout"], files["out/n"]) == (False, b"", b"r")
+
+
+def test_a_host_knows_private_and_listed_results_and_returns_its_packages_for_the_lock(author, tmp_path):
+    cached = (
+        "import os\nif not os.path.exists({1!r}): open({1!r}, 'w').write(open({0!r}).read())\nprint(open({1!r}).read())"
+    )
+    write({"a.py": cached.format("eggs.txt", "a.txt"), "b.py": cached.format("rows.txt", "b.txt")})
+    write({"eggs.txt": "1", "rows.txt": "2"})
+    author.run("run --on lab --save --withhold rows.txt a.py --then b.py")
+    lock = Path("quorate.lock").read_text()
+    assert ("a.txt" in lock, "b.txt" in lock, 'packages."request"' in lock) == (True, False, True)
+    write({"eggs.txt": "3", "rows.txt": "4"})
+    assert author.run("run").out == "3\n4\n"
+    write({"eggs.txt": "5", "rows.txt": "6"})
+    assert author.run("run --on lab").out == "5\n6\n"
+    shutil.rmtree(tmp_path / "cache")
+    write({"eggs.txt": "7"})
+    Path("b.txt").unlink()
+    assert author.run("run --on lab").out == "7\n6\n"
+    assert [path.name for path in (*Path().glob("*.lock"), *Path().glob("a*.txt"))] == ["quorate.lock", "a.txt"]

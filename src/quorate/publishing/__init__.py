@@ -9,6 +9,7 @@ step_results.py    what the result of a step depends on
 project_record.py  what earlier runs have found, in the user's cache
 project_results.py saves the results, and reports on old ones
 project_lock.py    what every copy of the project knows; `lock_file` has the format of `quorate.lock`
+project_packages.py the exact packages in that file
 project_bundles.py from such a run to a bundle of the files that it read
 confirmation.py    runs each step again as a reader will; `probes` tells its data from old results
 bundle_contents.py divides the files into public and private ones, and names them

@@ -45,7 +45,7 @@ class Entries(msgspec.Struct, forbid_unknown_fields=True):
     """The entries of a file, or of one line.
 
     `steps` are the scripts that the saved command has or has had. `folder` has the step that created each directory of
-    results. `locked_packages` defines and checks the tables in `packages`.
+    results. `project_packages` defines and checks the tables in `packages`.
     """
 
     format: int | None = None

@@ -57,6 +57,7 @@ def _read_into(record: ProjectRecord) -> Entries:
                 file.digests.insert(0, sha256)
                 record.claimed.add(name)
     state.steps = listed.steps or state.steps
+    record.packages = listed.packages if os.path.lexists(LOCK_FILE) else None
     state.folders |= {name: step for name, step in listed.folder.items() if _holds_result(name, listed)}
     return listed
 
@@ -64,7 +65,7 @@ def _read_into(record: ProjectRecord) -> Entries:
 def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
     """Return the entries for the results that are here, and the `listed` ones that only other copies may have."""
     state = record.state
-    entries = Entries(steps=state.steps, packages=listed.packages)
+    entries = Entries(steps=state.steps, packages=record.packages or {})
     top = _find_top()
     private = _find_private(record, listed)
     for name, file in state.files.items():

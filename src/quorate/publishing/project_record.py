@@ -15,7 +15,7 @@ import shutil
 import stat
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
 import msgspec
 from msgspec.structs import replace
@@ -111,6 +111,10 @@ class ProjectState(msgspec.Struct):
     """The scripts that the saved command has or has had."""
     sources: dict[str, list[str]] = {}
     """The files from which the results of each step derive."""
+    packages: dict[str, dict[str, Any]] = {}
+    """The lock's packages after the last run. They only show whether the user has deleted some."""
+    has_new_packages: bool = False
+    """Whether a run has chosen them since the last import. A host returns such packages for the user's lock."""
 
 
 class ProjectRecord:
@@ -131,6 +135,8 @@ class ProjectRecord:
         self.has_told_differences = False
         self.withheld: Collection[str] = ()
         """What this command withholds. `quorate.toml` may not have it yet."""
+        self.packages: dict[str, dict[str, Any]] | None = None
+        """The packages for the lock, or None if the project has no lock."""
 
     def save(self) -> None:
         del self.state.checks[:-CHECKS_MAX]
@@ -156,16 +162,20 @@ class ProjectRecord:
 
     def export_own_files(self) -> bytes:
         """Return what runs have saved, for a copy on another machine. The lock lacks the private results."""
-        return msgspec.msgpack.encode((self.state.files, self.state.folders, self.state.sources, self.state.steps))
+        return msgspec.msgpack.encode(replace(self.state, inputs={}, checks=[], last_bundle=None, last_run=None))
 
     def import_own_files(self, exported: bytes) -> None:
         """Recognise the results that another machine has saved. Otherwise a step would take them for inputs."""
-        kind = tuple[dict[str, OwnFile], dict[str, str], dict[str, list[str]], list[str]]
         with contextlib.suppress(msgspec.MsgspecError):
-            files, folders, sources, self.state.steps = msgspec.msgpack.decode(exported, type=kind)
-            self.state.folders |= folders
-            self.state.sources |= sources
-            for name, file in files.items():
+            other = msgspec.msgpack.decode(exported, type=ProjectState)
+            self.state.folders |= other.folders
+            self.state.sources |= other.sources
+            self.state.steps = other.steps
+            self.state.packages = other.packages
+            self.state.has_new_packages = False
+            if other.has_new_packages:
+                self.packages = other.packages
+            for name, file in other.files.items():
                 known = self.state.files.get(name, file)
                 digests = [one for one in known.digests if one not in file.digests] + file.digests
                 stamp = known.stamp if known is not file and known.digests[-1:] == digests[-1:] else ()

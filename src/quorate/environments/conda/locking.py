@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -47,12 +48,14 @@ def lock_conda(
     question = job.question()
     if all(one.need == "constraint" for one in question.requirements):
         return CondaLock()
-    answer = answer_question(question, note)
+    solve = partial(answer_question, note=note, remembers=needs.remembers)
+    answer = solve(question)
     lock = CondaLock(answer.packages, tools=answer.tools)
     if answer.unmet:
         from quorate.environments.conda.source_packages import SourcePackages  # most jobs build nothing
 
-        answer, builds, warnings = SourcePackages(question, job.indirect_sources | job.sources, note).complete(answer)
+        sources = SourcePackages(question, job.indirect_sources | job.sources, note, solve)
+        answer, builds, warnings = sources.complete(answer)
         lock = CondaLock(answer.packages, tools=answer.tools, builds=builds)
         job.warnings += warnings
     job.warnings += warn_of_changed_pins(answer.changed_pins, {*map(conda_name, needs.python_packages)})

@@ -26,7 +26,7 @@ class CondaNeeds(NamedTuple):
     `python_constraints` are exact versions that hold if conda brings the package.
 
     `interpreters` has the needs of the job's other languages, such as R. Shell scripts and Makefiles seem to start the
-    `programs`; that is None if the job has no such file.
+    `programs`; that is None if the job has no such file. Unless the job `remembers`, stored answers do not count.
     """
 
     python: str = ""
@@ -38,6 +38,7 @@ class CondaNeeds(NamedTuple):
     python_constraints: Mapping[str, str] = {}
     python_from: str = ""
     has_tools: bool = False
+    remembers: bool = True
 
 
 class CondaLock(NamedTuple):

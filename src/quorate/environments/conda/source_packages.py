@@ -19,7 +19,6 @@ from quorate.environments.conda.question import Answer, Question
 from quorate.environments.conda.r_description import SourceWish
 from quorate.environments.conda.r_sources import FoundSource, SourceFinder
 from quorate.environments.conda.requirement import R_BASE, Requirement, r_requirement
-from quorate.environments.conda.stored_answers import answer_question
 from quorate.environments.conda.summary import format_day
 from quorate.environments.failed_builds import build_unless_failed, has_failed
 from quorate.environments.version_options import NEAREST, UnmetPin
@@ -56,8 +55,15 @@ class _NeedsLater(Exception):
 class SourcePackages:
     """`wishes` says, by conda's names, where packages are. It may have some that nothing needs yet."""
 
-    def __init__(self, question: Question, wishes: Mapping[str, SourceWish], note: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        question: Question,
+        wishes: Mapping[str, SourceWish],
+        note: Callable[[str], None],
+        solve: Callable[[Question], Answer],
+    ) -> None:
         self._question = question
+        self._solve = solve
         self._day = format_day(question.times_s[R_BASE]) if R_BASE in question.times_s else ""
         self._stated_wishes = wishes
         self._wishes = dict(wishes)
@@ -77,8 +83,8 @@ class SourcePackages:
         except _NeedsLater as needed:
             names, cause = needed.args
             question = replace(self._question, accepts_later=(*self._question.accepts_later, *names))
-            later = SourcePackages(question, self._stated_wishes, self._note)
-            done = later.complete(answer_question(question, self._note))
+            later = SourcePackages(question, self._stated_wishes, self._note, self._solve)
+            done = later.complete(self._solve(question))
             if not (taken := [one.package for one in done.answer.packages if one.package in names]):
                 return done
             said = f"builds of {some(taken)} from conda-forge take the place of the sources of {self._day}"
@@ -95,7 +101,7 @@ class SourcePackages:
             if len(self._found) > BUILDS_MAX:
                 said = "the job needs too many packages that conda-forge lacks"
                 raise MissingPackage(said, field="dependencies", limit=str(BUILDS_MAX), fix=Fix("add ", NEAREST))
-            answer = answer_question(self._ask_again(), self._note)
+            answer = self._solve(self._ask_again())
             if (other := self._make_finder(answer)).release != finder.release:  # a dependency needs another R
                 finder = other
                 self._forget_unfit(finder)

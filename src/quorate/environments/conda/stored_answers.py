@@ -21,14 +21,15 @@ FORMAT = 3
 """Raise this when the same question must get another answer, so that stored answers no longer count."""
 
 
-def answer_question(question: Question, note: Callable[[str], None]) -> Answer:
-    """Return the stored answer to the question, or solve it and store the answer.
+def answer_question(question: Question, note: Callable[[str], None], *, remembers: bool = True) -> Answer:
+    """Return the stored answer to the question if it `remembers`, or solve it and store the answer.
 
     Raises a UserError, or a WorldError if the channel does not answer.
     """
     path = cache_folder() / "locks" / f"conda-{_key_of(question)}.json"
     with suppress(OSError, msgspec.MsgspecError, UserError):
-        return msgspec.json.decode(path.read_bytes(), type=Answer)
+        if remembers:
+            return msgspec.json.decode(path.read_bytes(), type=Answer)
     answer = _solve(question, note)
     store_json(path, answer)
     return answer

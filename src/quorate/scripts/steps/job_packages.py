@@ -33,6 +33,9 @@ class JobNeeds(NamedTuple):
     A web app also gets the `packages` that its framework is known by, does without the `unneeded` ones although its
     project lists them, and runs only on a version that the `pythons` allow. Its Python `follows_pins`, as
     `choose_python` describes; that of a job does not, so that the job keeps its results.
+
+    `pins` are the versions of Python packages that were locked before. Unless the job `remembers`, the stored answers
+    of the solvers do not count.
     """
 
     folder: Path | None
@@ -50,6 +53,8 @@ class JobNeeds(NamedTuple):
     unneeded: frozenset[str] = frozenset()
     pythons: tuple[PythonRequest, ...] = ()
     follows_pins: bool = False
+    pins: Mapping[str, str] = {}
+    remembers: bool = True
 
 
 class LockedPackages(NamedTuple):
@@ -76,3 +81,5 @@ class LockedPackages(NamedTuple):
     python: PythonChoice | None = None
     left_out: tuple[str, ...] = ()
     """The requirements that `--nearest-versions` has dropped."""
+    local: Mapping[str, str] = {}
+    """The versions of the packages whose files come from this machine, because no public index has them."""

@@ -17,7 +17,7 @@ from quorate.environments.projects.project import normalised
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.version_options import last_commit_time, suggest_commit_date
 from quorate.environments.wheels.catalog import Catalog
-from quorate.environments.wheels.declared_packages import Declarations
+from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
 from quorate.environments.wheels.imported_packages import WantedPackages
 from quorate.environments.wheels.locking import Locking, PackageSources
 from quorate.environments.wheels.own_wheels import require_same_as_installed, send_wheels, take_sealed_files
@@ -54,18 +54,39 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
     if needs.options.packages and needs.code and not needs_python(needs) and needs.programs is None:
         fix = "load an R package with library(), and pin it in renv.lock or environment.yml"
         raise InvalidField("this option names a Python package, and the job runs no Python", field="package", fix=fix)
-    has_python_2 = needs.options.python == PYTHON_2_VERSION and not needs.steps
-    if has_python_2 or not (needs_python(needs) or needs.options.python or needs.options.packages):
-        return _lock_without_wheels(needs, note, has_python_2=has_python_2)
-    for read in needs.steps:
-        read.report(read.sources.problems_of(is_native=True), note)
-    job = _PythonJob(needs, note, remembers=True)
+    if not uses_wheels(needs):
+        return _lock_without_wheels(needs, note, has_python_2=needs.options.python == PYTHON_2_VERSION)
+    report_problems(needs, note)
+    job = _PythonJob(needs, note, remembers=needs.remembers)
     try:
         return job.lock()
     except UserError:
         if not job.has_remembered:
             raise
     return _PythonJob(needs, note, remembers=False).lock()  # the index may have changed
+
+
+def uses_wheels(needs: JobNeeds) -> bool:
+    """Return whether the job runs Python 3."""
+    if needs.options.python == PYTHON_2_VERSION and not needs.steps:
+        return False
+    return bool(needs_python(needs) or needs.options.python or needs.options.packages)
+
+
+def report_problems(needs: JobNeeds, note: Callable[[str], None]) -> None:
+    """Report what the Python steps cannot do in any environment. Raises a UserError."""
+    for read in needs.steps:
+        read.report(read.sources.problems_of(is_native=True), note)
+
+
+def list_guest_files(needs: JobNeeds, declared: DeclaredPackages) -> dict[str, bytes]:
+    """Return the files that Quorate itself adds to the packages of the Python steps."""
+    files: dict[str, bytes] = {}
+    for read in needs.steps:
+        files |= read.guest_files()
+        if any(one.name == "importlib" for one in read.foreign):
+            files |= own_metadata(read.importer, declared.project)
+    return files
 
 
 def _lock_without_wheels(needs: JobNeeds, note: Callable[[str], None], *, has_python_2: bool) -> LockedPackages:
@@ -120,11 +141,8 @@ class _PythonJob:
         for line in (*locking.notes, *self._suggest_date(attempt)):
             self._note(line)
         private = take_private_wheels(wheels, declared, self._catalog, self._note)
-        files = take_sealed_files(wanted, wheels, locking.made, self._note)
-        for read in self._needs.steps:
-            files |= read.guest_files()
-            if any(one.name == "importlib" for one in read.foreign):
-                files |= own_metadata(read.importer, declared.project)
+        local = {name: versions[name] for name in (*wanted.carried, *(name for name in wheels if wheels[name].path))}
+        files = take_sealed_files(wanted, wheels, locking.made, self._note) | list_guest_files(self._needs, declared)
         dependencies = send_wheels([found for found in wheels.values() if found.path], warnings.append)
         named = tuple(name for name in dict.fromkeys(wanted.named or wanted.extras) if name in versions)
         return LockedPackages(
@@ -142,6 +160,7 @@ class _PythonJob:
             local_wheels=tuple(found.wheel.file_name for found in wheels.values() if found.path),
             python=choice,
             left_out=tuple(locking.left_out),
+            local=local,
         )
 
     def _find_packages(self) -> _Attempt:
@@ -207,6 +226,9 @@ class _PythonJob:
             trusted = [self._active] if self._active and not in_charge else []
         wanted = WantedPackages(declared, self._environments, trusted, may_have_any=in_charge)
         faults = add_needs(wanted, self._needs)
+        for name, version in self._needs.pins.items():
+            if version and not (name in wanted.carried or name in declared.addresses or declared.pin(name)):
+                declared.set_pin(name, version)
 
         def lock_conda(pins: Mapping[str, str], constraints: Mapping[str, str], has_tools: bool) -> CondaLock:
             # The Python of the root has no headers.
@@ -333,4 +355,4 @@ def _lock_conda(project: CondaProject, asked: CondaNeeds, needs: JobNeeds, note:
     for one in interpreters:
         one.add_sought(needs.r_packages)
     asked = asked._replace(interpreters=[*asked.interpreters, *interpreters], programs=needs.programs)
-    return lock_conda(project, asked, needs.options, note)
+    return lock_conda(project, asked._replace(remembers=needs.remembers), needs.options, note)

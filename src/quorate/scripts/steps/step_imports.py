@@ -43,7 +43,7 @@ _OF_SOME_VERSIONS = {
     range(0): "idlelib msilib msvcrt nt turtledemo winreg winsound",
 }
 """The modules of the standard library that only these minor versions have in a job."""
-_VERSIONS_OF = {module: minors for minors, modules in _OF_SOME_VERSIONS.items() for module in modules.split()}
+VERSIONS_OF = {module: minors for minors, modules in _OF_SOME_VERSIONS.items() for module in modules.split()}
 _NAME_PACKAGE = "list its package in requirements.txt or in a `# /// script` block"
 _OF_PYTHON_2 = ("ConfigParser", "Queue", "StringIO", "Tkinter", "cPickle", "cStringIO", "commands", "urllib2")
 _FOR_GPUS = ("cudf", "cuml", "cupy", "pycuda")
@@ -144,7 +144,7 @@ def _add_imports(wanted: WantedPackages, read: ReadScript, most: Reach) -> Itera
         try:
             if _is_provided(name, wanted) or wanted.add_import(name, reach) or not reach or name.startswith("_"):
                 continue
-            if name in _VERSIONS_OF or not wanted.guess(name):
+            if name in VERSIONS_OF or not wanted.guess(name):
                 yield read, name, ScriptFault(reach, _missing(name, place, read, wanted))
         except MissingPackage as fault:
             yield read, name, ScriptFault(reach, type(fault)(fault.message, field=place, fix=fault.advice))
@@ -166,15 +166,15 @@ def _on_demand(wanted: WantedPackages, read: ReadScript, modules: Sequence[str])
 
 
 def _is_provided(module: str, wanted: WantedPackages) -> bool:
-    if module in _VERSIONS_OF:
-        return int(wanted.declared.python.split(".")[1]) in _VERSIONS_OF[module]
+    if module in VERSIONS_OF:
+        return int(wanted.declared.python.split(".")[1]) in VERSIONS_OF[module]
     return module in sys.stdlib_module_names or module in ("quorate", "__main__")
 
 
 def _missing(module: str, place: str, read: ReadScript, wanted: WantedPackages) -> MissingPackage:
-    if module in _VERSIONS_OF:
+    if module in VERSIONS_OF:
         what = f"the runtime native (Python {minor_of(wanted.declared.python)}) has no module {module}"
-        having = [version for version in PYTHON_VERSIONS if int(version[2:]) in _VERSIONS_OF[module]]
+        having = [version for version in PYTHON_VERSIONS if int(version[2:]) in VERSIONS_OF[module]]
         fix = f", or specify Python {having[-1]} in a file .python-version" if having else ""
         return MissingPackage(what, field=place, fix=f"do without it{fix}")
     fix = advice_on_own(module, read.script.layout.within)

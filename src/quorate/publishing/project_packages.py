@@ -1,0 +1,251 @@
+"""Gives a project run the packages of `quorate.lock`, and locks new ones when the project asks for others.
+
+The entry `request` has a digest of what the project has asked for and of all other entries. So the packages count only
+together, and after any edit or a conflicting merge they are chosen again.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from typing import Annotated, Any, NamedTuple, TypeVar
+
+import msgspec
+
+from quorate.crypto.digests import digest
+from quorate.environments.conda.needs import CondaLock
+from quorate.environments.conda.requirement import R_BASE
+from quorate.environments.wheels.summary import describe_python
+from quorate.environments.wheels.uv import minor_of, root_python
+from quorate.errors import NotAllowed, UserError
+from quorate.execute.native.editions import NEWEST_EDITION
+from quorate.files.file_formatting import plural, printable, some
+from quorate.files.project_files import LOCK_FILE
+from quorate.files.user_notes import ImportantNote, VersionNote
+from quorate.model.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.source_lock import PackageBuild, SourceLock
+from quorate.model.wheel_lock import Wheel
+from quorate.model.workspace import PACKAGES, RunFile
+from quorate.publishing.progress import Progress
+from quorate.publishing.project_record import ProjectRecord, find_saved_command
+from quorate.publishing.saved_permissions import Permission, remember_permissions
+from quorate.publishing.version_changes import list_version_changes
+from quorate.scripts.request import RunRequest
+from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
+from quorate.scripts.steps.locking import lock_packages, report_problems, uses_wheels
+from quorate.scripts.steps.package_request import PackageRequest, describe_request, name_repository
+
+Tables = dict[str, dict[str, Any]]
+_Table = TypeVar("_Table")
+_REQUEST = "request"
+_DEFAULT_ORIGINS = ("cran", "bioconductor", "pypi")
+
+
+class _Request(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True):
+    """`needs` has a short digest of each name that the packages serve, because a name may be private.
+
+    If the lock `is_partial`, the job also has packages that only the user's own machine or index can supply.
+    """
+
+    python: Annotated[str, msgspec.Meta(pattern=r"\A3\.\d\d?\.\w+\Z")]
+    needs: list[str]
+    digest: str = ""
+    is_partial: bool = False
+
+
+class _Version(msgspec.Struct, forbid_unknown_fields=True):
+    version: Annotated[str, msgspec.Meta(pattern=r"\A[\w.+!-]{0,100}\Z")]
+
+
+class _Change(msgspec.Struct, forbid_unknown_fields=True):
+    text: str
+    details: tuple[str, ...]
+
+
+class _Locked(NamedTuple):
+    request: _Request
+    packages: LockedPackages
+
+
+class ProjectPackages:
+    """Chooses the packages for each draft of one command. Call `keep` once its run has succeeded."""
+
+    def __init__(self, record: ProjectRecord, request: RunRequest, progress: Progress) -> None:
+        self._record = record
+        self._request = request
+        self._progress = progress
+        self._tables = record.packages or {}
+        self._locked = _decode(self._tables)
+        # Stored answers of the solvers would undo an upgrade for which the user has deleted entries.
+        self._remembers = not (record.packages is not None and record.state.packages.keys() - self._tables.keys())
+        self._chosen: tuple[JobNeeds, LockedPackages] | None = None
+
+    def lock(self, needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
+        """Return the locked packages if the project still asks for them, and else new ones. Raises a UserError."""
+        self._chosen = None
+        locked = self._locked
+        asked = locked and describe_request(needs, locked.request.python)
+        if not (locked and asked and self._is_current(locked, asked)):
+            packages = lock_packages(needs._replace(remembers=self._remembers), note)
+            self._chosen = (needs, packages)
+            return packages
+        self._require_permissions(locked.packages.lock, asked)
+        if locked.request.is_partial:
+            packages = _complete(locked, needs, note)
+            if _list_versions(packages) != _list_versions(locked.packages):
+                self._chosen = (needs, packages)
+        else:
+            report_problems(needs, note)
+            files = tuple(RunFile(PACKAGES + path, content) for path, content in asked.files.items())
+            packages = locked.packages._replace(files=files, warnings=(*locked.packages.warnings, *asked.warnings))
+        return packages._replace(
+            summary=_summarize(packages, asked, locked.request.python if uses_wheels(needs) else "")
+        )
+
+    def keep(self) -> None:
+        """Put the packages of the last draft into the lock, if they are new and belong to the saved command."""
+        if self._chosen and _has_saved_options(self._request):
+            needs, packages = self._chosen
+            self._record.packages = self._record.state.packages = _encode(needs, packages)
+            self._record.state.has_new_packages = True
+            remember_permissions(_list_permissions(packages.lock))
+            before = _list_versions(self._locked.packages) if self._locked else {}
+            after = _list_versions(packages)
+            if self._locked and (changed := sorted({name for name, _ in before.items() ^ after.items()})):
+                changed.sort(key=lambda name: name not in before)
+                listed = some([f"{name} {after.get(name, 'removed')}" for name in changed])
+                self._progress("locked", ImportantNote(f"the packages in {LOCK_FILE} have changed: {listed}"))
+            elif after and not self._locked:
+                self._progress("locked", f"{plural(len(after), 'package')} in {LOCK_FILE}")
+        elif self._tables:
+            self._record.state.packages = self._tables
+
+    def _is_current(self, locked: _Locked, asked: PackageRequest) -> bool:
+        new = {name for name in asked.needs if _abbreviate(name) not in locked.request.needs}
+        return new <= locked.packages.versions.keys() and locked.request.digest == _digest(asked, self._tables)
+
+    def _require_permissions(self, lock: EnvironmentLock, asked: PackageRequest) -> None:
+        """Raise NotAllowed if only the lock names a repository, and the user does not allow it."""
+        needed = (one for one in _list_permissions(lock) if one.target not in asked.repositories)
+        missing = [one for one in needed if not os.path.exists(one.locate())]
+        if not missing or self._request.fetch:
+            return
+        said = f"{LOCK_FILE} takes packages from {some([one.target for one in missing])}, which you have not allowed"
+        if not (self._request.ask and self._request.ask(f"{said}. Allow that from now on?")):
+            raise NotAllowed(said, fix=f"allow it with --fetch, or delete the packages from {LOCK_FILE}")
+        remember_permissions(missing)
+
+
+def _has_saved_options(request: RunRequest) -> bool:
+    """Return whether this is the saved command. A step or an option that is typed for one run must not be locked."""
+    saved = find_saved_command(request)
+    if saved is None or len(saved.then) != len(request.then):
+        return False
+    options = request.versions
+    path = saved.packages_from and os.path.abspath(saved.packages_from)
+    stated = (bool(saved.as_of), saved.nearest_versions, saved.python_version, saved.package, path)
+    given = options.packages_from and os.path.abspath(options.packages_from)
+    return stated == (bool(options.as_of), options.nearest, options.python, tuple(options.packages), given)
+
+
+def _complete(locked: _Locked, needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
+    """Return the locked packages with those that have no public file. These are found again, in the locked versions."""
+    kept = locked.packages
+    pins = {**{wheel.package: wheel.version for wheel in kept.lock.wheels}, **kept.local}
+    options = needs.options._replace(python=needs.options.python or minor_of(locked.request.python))
+    found = lock_packages(needs._replace(options=options, pins=pins), note)
+    wheels = {wheel.package: wheel for wheel in found.lock.wheels}
+    carried = found.local.keys() - wheels.keys()
+    wheels |= {wheel.package: wheel for wheel in kept.lock.wheels if wheel.package not in carried}
+    versions = {name: version for name, version in kept.versions.items() if name not in kept.local}
+    versions |= {name: found.versions[name] for name in (*carried, *found.private)}
+    versions |= {name: wheel.version for name, wheel in wheels.items()}
+    lock = msgspec.structs.replace(kept.lock, wheels=tuple(wheels[name] for name in sorted(wheels)))
+    return found._replace(lock=lock, versions=versions)
+
+
+def _list_versions(packages: LockedPackages) -> dict[str, str]:
+    return {name: version for name, version in packages.versions.items() if name not in packages.private}
+
+
+def _list_permissions(lock: EnvironmentLock) -> list[Permission]:
+    sources = [build.source for build in lock.builds] if isinstance(lock, SourceLock) else []
+    names = {name_repository(one.origin, one.reference) for one in sources if one.origin not in _DEFAULT_ORIGINS}
+    return [Permission((LOCK_FILE,), "takes packages from there", name) for name in sorted(names)]
+
+
+def _summarize(packages: LockedPackages, asked: PackageRequest, python: str) -> tuple[tuple[str, str], ...]:
+    """Return the line that names the packages. `python` is empty if the job has none."""
+    versions = packages.versions
+    named = sorted(asked.needs & versions.keys(), key=lambda name: (name != R_BASE, name))
+    if python and R_BASE not in versions:
+        return (("python", describe_python(minor_of(python), versions, named, [LOCK_FILE], None)),)
+    listed = [f"{name} {versions[name]}" for name in (*named, *sorted(versions.keys() - named))]
+    return (("packages", f"{some(listed, 3) or 'none'}, from {LOCK_FILE}"),)
+
+
+def _encode(needs: JobNeeds, packages: LockedPackages) -> Tables:
+    """Return the entries of the packages. They name no private package, and no file that an index lacks."""
+    lock = packages.lock
+    parts: dict[str, object] = {f"conda/{one.package}": one for one in lock.conda}
+    parts |= {f"wheel/{one.package}": one for one in lock.wheels if one.package not in packages.local}
+    if isinstance(lock, SourceLock):
+        parts |= {f"tool/{one.package}": one for one in lock.tools}
+        parts |= {f"build/{number:03}": one for number, one in enumerate(lock.builds)}
+    for name, version in _list_versions(packages).items():
+        if name in packages.local:
+            parts[f"local/{name}"] = _Version(version)
+        elif f"conda/{name}" not in parts and f"wheel/{name}" not in parts:
+            parts[f"version/{name}"] = _Version(version)
+    for number, change in enumerate(() if packages.local else list_version_changes(packages.warnings)):
+        parts[f"change/{number:03}"] = _Change(change.text, change.details)
+    python = packages.versions["python"] if lock.python else root_python()
+    asked = describe_request(needs, python)
+    parts[_REQUEST] = _Request(python, sorted(map(_abbreviate, asked.needs)), is_partial=bool(packages.local))
+    tables: Tables = _convert_digests(msgspec.to_builtins(parts, builtin_types=[bytes]), bytes.hex)
+    tables[_REQUEST]["digest"] = _digest(asked, tables)
+    return tables
+
+
+def _decode(tables: Tables) -> _Locked | None:
+    """Return the packages of the entries, or None if they are missing or invalid."""
+
+    def take(prefix: str, kind: type[_Table]) -> dict[str, _Table]:
+        names = sorted(name for name in tables if name.startswith(prefix))
+        plain = {name.removeprefix(prefix): _convert_digests(tables[name], bytes.fromhex) for name in names}
+        return {name: msgspec.convert(table, kind) for name, table in plain.items()}
+
+    try:
+        request = msgspec.convert(tables.get(_REQUEST), _Request)
+        conda = CondaLock(
+            packages=tuple(take("conda/", CondaPackage).values()),
+            tools=tuple(take("tool/", CondaPackage).values()),
+            builds=tuple(take("build/", PackageBuild).values()),
+        )
+        lock = conda.with_wheels(tuple(take("wheel/", Wheel).values()))
+        local = {name: one.version for name, one in take("local/", _Version).items()}
+        others = {name: one.version for name, one in take("version/", _Version).items()}
+        notes = [VersionNote(printable(one.text), details=one.details) for one in take("change/", _Change).values()]
+    except (UserError, ValueError, TypeError):
+        return None
+    versions = conda.versions | {wheel.package: wheel.version for wheel in lock.wheels} | others | local
+    return _Locked(request, LockedPackages(lock, versions=versions, warnings=tuple(notes), local=local))
+
+
+def _convert_digests(value: Any, convert: Callable[[Any], object]) -> Any:
+    """Return the value with each `sha256` converted, because people compare those in hexadecimal."""
+    if isinstance(value, Mapping):
+        return {key: convert(one) if key == "sha256" else _convert_digests(one, convert) for key, one in value.items()}
+    return [_convert_digests(one, convert) for one in value] if isinstance(value, list | tuple) else value
+
+
+def _digest(asked: PackageRequest, tables: Tables) -> str:
+    """Wheels also depend on the Python of the root, and the results of builds on their edition."""
+    entries = tables | {_REQUEST: tables[_REQUEST] | {"digest": ""}}
+    edition = NEWEST_EDITION.entry() if any(name.startswith("build/") for name in tables) else ""
+    parts = (asked.stated, entries, minor_of(root_python()), edition)
+    return digest("locked packages", msgspec.json.encode(parts, order="sorted")).hex()[:32]
+
+
+def _abbreviate(name: str) -> str:
+    return digest("needed package", name.encode(errors="replace")).hex()[:8]
