@@ -65,6 +65,7 @@ from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.author_results import tell_differences
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
+from quorate.publishing.project_packages import ProjectPackages
 from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs, open_record
 from quorate.publishing.project_results import check_links, review_old_results
 from quorate.publishing.project_view import ProjectView, is_users_file, show_project
@@ -149,6 +150,7 @@ class Project:
         self._request = request
         self._used = request
         self._choices = choices
+        self._packages = ProjectPackages(record, request, runner.progress)
         self._folders = contextlib.ExitStack()
         self._has_run: set[str] = set()
         self._shares_sandbox = any(request.inputs)  # the steps read the standard input in turn
@@ -167,12 +169,15 @@ class Project:
 
     def send(self, submit: Callable[[ProjectRun], _Outcome], allowance: RunAllowance) -> _Outcome:
         """Have `submit` run the steps elsewhere, again if it raises RunAgain. It gets a run that has no steps yet."""
-        return self._run_until_complete(lambda draft: submit(self._prepare(draft)), allowance, is_observed=False)
+        outcome = self._run_until_complete(lambda draft: submit(self._prepare(draft)), allowance, is_observed=False)
+        self._packages.keep()
+        return outcome
 
     def _run_until_complete(
         self, attempt: Callable[[Draft], _Outcome], allowance: RunAllowance | None = None, *, is_observed: bool
     ) -> _Outcome:
         request = dataclasses.replace(self.record.add_found(self._request), is_observed=is_observed)
+        request = dataclasses.replace(request, lock_packages=self._packages.lock)
         if not is_observed:
             request = dataclasses.replace(request, recorded=find_recorded_inputs(self._request))
         if array := self._choices.array:  # they are not `named`, because a pattern gives no consent to publish them
@@ -211,6 +216,7 @@ class Project:
         review_old_results(self.record, run, self.runner.out, self.runner.progress)
         self._check_array(run)
         if is_ok:
+            self._packages.keep()
             self.record.keep_last_run(self._request, self._used, run.input_names)
         return run
 
