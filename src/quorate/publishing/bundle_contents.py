@@ -65,7 +65,7 @@ from quorate.publishing.disclosure import (
 from quorate.publishing.leaks.search import Findings, LeakSearch
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_runs import ProjectRun
+from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.project_view import is_users_file, list_parents
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.step_results import StepRun

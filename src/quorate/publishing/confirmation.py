@@ -39,7 +39,7 @@ from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.probes import Finding, Probe, judge_probe, list_probes, require_reproduced
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_runs import ProjectRun
+from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.recipe_runs import RecipeRun, draft_run
 from quorate.publishing.step_results import StepInputs, StepRun
 

@@ -26,7 +26,7 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.model.large_files import LargeFile, LocalFile
 from quorate.model.trap import RunStatus
-from quorate.publishing.project_runs import ProjectRun
+from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.project_view import list_parents
 from quorate.publishing.step_results import StepInputs, StepRun
 

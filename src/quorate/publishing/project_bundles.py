@@ -68,8 +68,8 @@ from quorate.publishing.probes import assume_absent, list_old_results
 from quorate.publishing.processors import name_used_sandbox, recall_instructions
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import LastBundle, ProjectRecord
-from quorate.publishing.project_results import save_results
-from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
+from quorate.publishing.project_results import ProjectRun, save_results
+from quorate.publishing.project_runs import Project, ProjectChoices, open_project
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
 from quorate.publishing.withholding import require_no_secret_settings, withhold

@@ -33,7 +33,8 @@ from quorate.model.step_array import ARRAY_FILE
 from quorate.model.trap import RunStatus
 from quorate.model.workspace import RunFile
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_runs import ProjectRun, name_step
+from quorate.publishing.project_results import ProjectRun
+from quorate.publishing.project_runs import name_step
 from quorate.publishing.project_view import is_users_file, list_parents
 from quorate.publishing.step_results import StepInputs, StepRun
 

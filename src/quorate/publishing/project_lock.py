@@ -16,25 +16,30 @@ from quorate.publishing.decisions import read_decisions
 from quorate.publishing.derived_outputs import is_among
 from quorate.publishing.lock_file import Entries, Result, read_lock, write_lock
 from quorate.publishing.progress import Progress
-from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, OwnFile, ProjectRecord
+from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, OwnFile, ProjectRecord, open_record
 from quorate.publishing.saved_command import SavedCommand, read_command
 
 
 @contextlib.contextmanager
-def keep_lock(record: ProjectRecord, progress: Progress) -> Iterator[None]:
-    """Add the lock's entries to the record, and update the lock when the block ends. Raises a UserError."""
-    listed = _read_into(record)
+def open_with_lock(progress: Progress) -> Iterator[ProjectRecord]:
+    """Yield the record with what the lock says, and update the lock when the block ends. Raises a UserError."""
+    with open_record(progress) as record:
+        listed = _read_into(record)
+        try:
+            yield record
+        finally:
+            if os.path.lexists(SAVED_COMMAND_FILE) or os.path.lexists(LOCK_FILE):
+                _write_from(record, listed, progress)
+
+
+def _write_from(record: ProjectRecord, listed: Entries, progress: Progress) -> None:
     try:
-        yield
-    finally:
-        if os.path.lexists(SAVED_COMMAND_FILE) or os.path.lexists(LOCK_FILE):
-            try:
-                write_lock(_list_entries(record, listed))
-            except (OSError, UserError) as fault:
-                reason = fault.message if isinstance(fault, UserError) else fault.strerror
-                said = f"{LOCK_FILE} was not updated ({reason}), so other copies of the project do not know this run"
-                progress("warning", ImportantNote(said))
-            record.save()
+        write_lock(_list_entries(record, listed))
+    except (OSError, UserError) as fault:
+        reason = fault.message if isinstance(fault, UserError) else fault.strerror
+        said = f"{LOCK_FILE} was not updated ({reason}), so other copies of the project do not know this run"
+        progress("warning", ImportantNote(said))
+    record.save()
 
 
 def _read_into(record: ProjectRecord) -> Entries:

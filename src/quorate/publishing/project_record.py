@@ -283,13 +283,8 @@ class ProjectRecord:
 
 @contextlib.contextmanager
 def open_record(progress: Progress) -> Iterator[ProjectRecord]:
-    """Yield the record of the current directory with what its lock says, and then update the lock.
-
-    A second run in the same project waits until the block ends. Raises a UserError if the lock is damaged.
-    """
+    """Yield the record of the current directory. A second run in the same project waits until the block ends."""
     import fcntl  # not at the top: every job reads the record, also on a system that lacks the module
-
-    from quorate.publishing.project_lock import keep_lock
 
     folder = ProjectRecord().folder
     with contextlib.ExitStack() as stack:
@@ -306,9 +301,7 @@ def open_record(progress: Progress) -> Iterator[ProjectRecord]:
             _remove_old_steps(folder)
             if is_new:
                 _remove_orphans(folder.parent)
-        record = ProjectRecord()
-        with keep_lock(record, progress):
-            yield record
+        yield ProjectRecord()
 
 
 def find_saved_command(request: RunRequest) -> SavedCommand | None:

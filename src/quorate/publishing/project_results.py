@@ -8,14 +8,17 @@ import shlex
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import NamedTuple
 
 from quorate.client.draft import Draft
+from quorate.client.local.local_run import RanHere
+from quorate.client.local.places import HERE, Place
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import hash_content, list_contents
 from quorate.client.results.result_files import OwnRules, SavedFile, save_files
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, PolicyRefused
+from quorate.execute.engine import Task
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import list_recorded
 from quorate.files.file_formatting import printable, some
@@ -29,16 +32,43 @@ from quorate.publishing.making import LocalRunner
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_lock import find_private_results
 from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, is_gone
-from quorate.publishing.project_view import list_parents
+from quorate.publishing.project_view import ProjectView, list_parents
 from quorate.publishing.saved_permissions import remember_links, require_link_permission
 from quorate.publishing.step_results import StepRun, match_patterns
 from quorate.scripts.request import RunRequest
 from quorate.scripts.tracked_files import list_tracked
 
-if TYPE_CHECKING:
-    from quorate.publishing.project_runs import ProjectRun
-
 _NUMBER_OF_COPY = re.compile(r"\.\d+(?=(\.[^./]*)?$)")
+
+
+class ProjectRun(NamedTuple):
+    """A run that lacked nothing. It may have failed.
+
+    `usual` is its draft with the usual limits, and `draft` has those of this machine. `task` has the whole `view`.
+    """
+
+    usual: Draft
+    draft: Draft
+    task: Task
+    view: ProjectView
+    steps: tuple[StepRun, ...]
+    ran: RanHere
+    place: Place = HERE
+
+    @property
+    def inputs(self) -> frozenset[str]:
+        """The files of the user that a step has read."""
+        return frozenset().union(*(step.inputs for step in self.steps))
+
+    @property
+    def input_names(self) -> set[str]:
+        """The places of those files, from the current directory."""
+        return {os.path.relpath(self.view.sources[path]) for path in self.inputs if path in self.view.sources}
+
+    @property
+    def wall_ms(self) -> int:
+        """The time that all steps took when they ran."""
+        return sum(step.result.done.wall_ms for step in self.steps)
 
 
 def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord) -> list[SavedFile]:

@@ -65,9 +65,10 @@ from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.author_results import tell_differences
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
+from quorate.publishing.project_lock import open_with_lock
 from quorate.publishing.project_packages import ProjectPackages
-from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs, open_record
-from quorate.publishing.project_results import check_links, review_old_results
+from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs
+from quorate.publishing.project_results import ProjectRun, check_links, review_old_results
 from quorate.publishing.project_view import ProjectView, is_users_file, show_project
 from quorate.publishing.recipe_runs import require_bundle_terms
 from quorate.publishing.step_results import StepInputs, StepResult, StepRun
@@ -105,36 +106,6 @@ class ProjectChoices(NamedTuple):
     beside_step: Callable[[ProjectRun, ProjectRecord, NativeScripts, str], Awaitable[None]] | None = None
     """Work that goes on while a step runs. It gets the run so far, the engine, and an empty folder for results."""
     place: Place = HERE
-
-
-class ProjectRun(NamedTuple):
-    """A run that lacked nothing. It may have failed.
-
-    `usual` is its draft with the usual limits, and `draft` has those of this machine. `task` has the whole `view`.
-    """
-
-    usual: Draft
-    draft: Draft
-    task: Task
-    view: ProjectView
-    steps: tuple[StepRun, ...]
-    ran: RanHere
-    place: Place = HERE
-
-    @property
-    def inputs(self) -> frozenset[str]:
-        """The files of the user that a step has read."""
-        return frozenset().union(*(step.inputs for step in self.steps))
-
-    @property
-    def input_names(self) -> set[str]:
-        """The places of those files, from the current directory."""
-        return {os.path.relpath(self.view.sources[path]) for path in self.inputs if path in self.view.sources}
-
-    @property
-    def wall_ms(self) -> int:
-        """The time that all steps took when they ran."""
-        return sum(step.result.done.wall_ms for step in self.steps)
 
 
 class Project:
@@ -487,7 +458,7 @@ class Project:
 def open_project(request: RunRequest, choices: ProjectChoices, runner: LocalRunner) -> Iterator[Project]:
     """Yield the project in the current directory, with the command that `request` describes."""
     with (
-        open_record(runner.progress) as record,
+        open_with_lock(runner.progress) as record,
         contextlib.closing(Project(request, choices, runner, record)) as project,
     ):
         yield project

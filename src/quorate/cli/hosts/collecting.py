@@ -26,8 +26,8 @@ from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.workspace import path_fault
 from quorate.publishing.decisions import Consent, read_decisions
-from quorate.publishing.project_lock import find_private_results
-from quorate.publishing.project_record import ProjectRecord, open_record
+from quorate.publishing.project_lock import find_private_results, open_with_lock
+from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.saved_permissions import require_link_permission
 
 _USE_OUT = "save the results elsewhere with quorate result {} --out DIR"
@@ -44,13 +44,15 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
     targets = {path: _find_target(path, ticket, out) for path in results if not _is_made(path)}
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     needed = messages.list_changed(results, present)
-    is_new = not (out or ticket.is_collected or OUT in ticket.places)  # only then does the lock follow the results
+    is_new = PROJECT in ticket.places and not (out or ticket.is_collected)  # only then does the lock follow the results
+    opening = open_with_lock(print_progress(is_json=is_json)) if is_new else contextlib.nullcontext()
     make_private_folder(parent := cache_folder() / "fetched")
     with (
         tempfile.TemporaryDirectory(dir=parent) as name,
         contextlib.chdir(ticket.directory if os.path.isdir(ticket.directory) else "."),
-        open_record(print_progress(is_json=is_json)) if is_new else contextlib.nullcontext(ProjectRecord()) as record,
+        opening as opened,
     ):
+        record = opened or ProjectRecord()
         record.withheld = ticket.withheld
         connection.fetch(needed, folder := Path(name))
         if messages.OWN_FILES in needed:  # first, so that no interruption leaves a result that passes for an input

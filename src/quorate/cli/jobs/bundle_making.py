@@ -38,8 +38,8 @@ from quorate.publishing import making
 from quorate.publishing.decisions import Consent, Decisions, read_decisions
 from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
-from quorate.publishing.project_results import review_old_results, save_results
-from quorate.publishing.project_runs import Project, ProjectChoices, ProjectRun, open_project
+from quorate.publishing.project_results import ProjectRun, review_old_results, save_results
+from quorate.publishing.project_runs import Project, ProjectChoices, open_project
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.saved_permissions import remember_links
 from quorate.scripts.request import RunRequest
