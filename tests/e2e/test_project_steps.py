@@ -93,7 +93,7 @@ def test_a_large_intermediate_result_is_passed_on_skipped_and_computed_again_if_
     os.remove("grid.bin")
     done = author.run()
     assert ("a.py" in list_skipped(done), done.out, os.path.getsize("grid.bin")) == (False, printed, LARGE_BYTES)
-    assert sorted(os.listdir()) == ["a.py", "b.py", "grid.bin", "quorate.toml"]
+    assert sorted(os.listdir()) == ["a.py", "b.py", "grid.bin", "quorate.lock", "quorate.toml"]
     for path in (Path("grid.bin"), *Path("../paper.large").iterdir()):
         path.unlink()
 
