@@ -17,7 +17,7 @@ from quorate.environments.conda.needs import CondaLock
 from quorate.environments.conda.requirement import R_BASE
 from quorate.environments.wheels.summary import describe_python
 from quorate.environments.wheels.uv import minor_of, root_python
-from quorate.errors import NotAllowed, UserError
+from quorate.errors import Fix, NotAllowed, Options, UserError
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.project_files import LOCK_FILE
@@ -132,7 +132,8 @@ class ProjectPackages:
             return
         said = f"{LOCK_FILE} takes packages from {some([one.target for one in missing])}, which you have not allowed"
         if not (self._request.ask and self._request.ask(f"{said}. Allow that from now on?")):
-            raise NotAllowed(said, fix=f"allow it with --fetch, or delete the packages from {LOCK_FILE}")
+            fix = Fix("allow it with ", Options(fetch=True), f", or delete the packages from {LOCK_FILE}")
+            raise NotAllowed(said, fix=fix)
         remember_permissions(missing)
 
 

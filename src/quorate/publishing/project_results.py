@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Collection, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
@@ -17,7 +16,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import hash_content, list_contents
 from quorate.client.results.result_files import OwnRules, SavedFile, save_files
 from quorate.crypto.digests import digest
-from quorate.errors import InvalidField, PolicyRefused
+from quorate.errors import Fix, InvalidField, Options, PolicyRefused
 from quorate.execute.engine import Task
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import list_recorded
@@ -169,11 +168,11 @@ def review_old_results(record: ProjectRecord, run: ProjectRun, out: Path | None,
     if names := sorted(name for name in wanted & left if files[name].step not in scripts):
         said = f"a step looks for {some(names)}, from {printable(files[names[0]].step)}, which is no longer a step"
         folder = os.path.commonpath(names) if names[1:] else ""
-        option = f"--dir {shlex.quote(folder)}" if folder else f"--file {shlex.quote(names[0])}"
-        fix = f"delete the old results, or make them inputs with {printable(option)}"
+        option = Options(dirs=[folder]) if folder else Options(files=names[:1])
+        fix = Fix("delete the old results, or make them inputs with ", option)
         if is_complete:
             raise PolicyRefused(said, fix=fix)
-        progress("note", ImportantNote(f"{said}; {fix}"))
+        progress("note", ImportantNote(f"{said}; {fix.for_command_line()}"))
     if not is_complete:
         return
     if run.steps[0].folder:  # an array reports its own directory
