@@ -13,6 +13,7 @@ project_packages.py the exact packages in that file
 project_bundles.py from such a run to a bundle of the files that it read
 confirmation.py    runs each step again as a reader will; `probes` tells its data from old results
 bundle_contents.py divides the files into public and private ones, and names them
+version_changes.py what readers are told of versions that are not the project's
 disclosure.py      asks for consent; `notebooks` removes stored outputs
 decisions.py       what the author withholds from all bundles; `saved_command` reads and writes `quorate.toml`
 derived_outputs.py finds the outputs that derive from withheld files, and asks about them

@@ -10,8 +10,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
-import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,7 +20,7 @@ from msgspec.structs import replace
 from quorate import errors
 from quorate.bundle import format as layout
 from quorate.bundle.code_files import is_code
-from quorate.bundle.format import FailedProcess, RunReport, VersionChange
+from quorate.bundle.format import FailedProcess, RunReport
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.startup_code import read_start
@@ -36,10 +35,10 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged
 from quorate.execute.native.step_chain import JobTree, list_outputs, with_tree
 from quorate.execute.sandbox.backend import TRACER
-from quorate.files.file_formatting import printable, some
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.files.user_notes import ImportantNote, VersionNote
+from quorate.files.user_notes import ImportantNote
 from quorate.model.codec import encode
 from quorate.model.large_files import LocalFile
 from quorate.model.trap import RunStatus
@@ -72,6 +71,7 @@ from quorate.publishing.project_results import ProjectRun, save_results
 from quorate.publishing.project_runs import Project, ProjectChoices, open_project
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
+from quorate.publishing.version_changes import list_version_changes
 from quorate.publishing.withholding import require_no_secret_settings, withhold
 from quorate.publishing.writing import FormatAdditions, require_acceptable_recipe
 from quorate.scripts.job_files import placed
@@ -414,20 +414,3 @@ def _find_earlier_results(project: Project, run: ProjectRun) -> Iterator[str]:
         source = run.view.sources.get(path)
         if path in rewritten or (source and project.record.is_own_file(os.path.relpath(source))):
             yield path
-
-
-def list_version_changes(notes: Iterable[str]) -> tuple[VersionChange, ...]:
-    """Return what readers are told of each `VersionNote` among the notes."""
-    return tuple(
-        VersionChange(_make_public(note.public), tuple(map(_make_public, note.details[: layout.DETAILS_MAX])))
-        for note in notes
-        if isinstance(note, VersionNote)
-    )[: layout.REMARKS_MAX]
-
-
-def _make_public(text: str) -> str:
-    """Remove addresses, which may hold a login or a token, and the directories of paths."""
-    text = re.sub(r"\S*://\S*", "(an address)", text)
-    for folder in (os.getcwd(), os.path.expanduser("~")):  # their names may contain spaces
-        text = text.replace(folder, "/")
-    return printable(re.sub(r"\S*[/\\]", "", text))[: layout.REMARK_CHARACTERS_MAX]

@@ -35,8 +35,8 @@ from quorate.model.run_settings import SEPARATE_STEPS_FILE
 from quorate.publishing import rerunning
 from quorate.publishing.large_copies import describe_large_inputs, draft_large_folder
 from quorate.publishing.notebooks import strip_outputs
-from quorate.publishing.project_bundles import list_version_changes
 from quorate.publishing.recipe_runs import RecipeRun
+from quorate.publishing.version_changes import list_version_changes
 from quorate.publishing.withholding import write_opening
 from quorate.publishing.writing import FormatAdditions, publish
 
