@@ -127,14 +127,14 @@ class History:
         self._capfd = capfd
         self._monkeypatch = monkeypatch
         self._from_scratch: dict[tuple[tuple[str, str], ...], Outcome] = {}
-        self._copies: list[Copy] = []
+        self.copies: list[Copy] = []
 
     def start(self, ignored: str) -> None:
         first = self._make_copy("copy")
         first.write({**PROJECT, ".gitignore": ignored})
         first.git("init", "--initial-branch", "main")
         self._type(first, SAVE)
-        self._copies = [first]
+        self.copies = [first]
         self.clone(first)
 
     def play(self, rounds: int) -> None:
@@ -144,11 +144,11 @@ class History:
         actions = [*self._list_edits(), *renames, *exchanges] * rounds
         self._random.shuffle(actions)
         for action in actions:
-            copy = self._random.choice(self._copies)
+            copy = self._random.choice(self.copies)
             action(copy)
             if self._random.random() < 0.4:
                 self.run(copy)
-        for copy in self._copies:
+        for copy in self.copies:
             self.pull(copy)
             self.run(copy)
 
@@ -185,14 +185,14 @@ class History:
         copy.folder = copy.folder.rename(copy.machine / f"study{next(self._numbers)}")
 
     def rename_script(self, copy: Copy) -> None:
-        self._rename(copy, self._random.choice(copy.find("*.py")))
+        self.rename(copy, self._random.choice(copy.find("*.py")))
 
     def rename_sample(self, copy: Copy) -> None:
         if names := copy.find("samples/*"):
-            self._rename(copy, self._random.choice(names))
+            self.rename(copy, self._random.choice(names))
 
     def rename_factor(self, copy: Copy) -> None:
-        self._rename(copy, *copy.find("factor*"))
+        self.rename(copy, *copy.find("factor*"))
 
     def commit(self, copy: Copy) -> None:
         self._say(copy, "commit")
@@ -204,12 +204,12 @@ class History:
         self._say(copy, f"commit, and clone as {new.machine.name}")
         copy.commit()
         new.git("clone", str(copy.folder), ".")
-        self._copies = [copy, new]
+        self.copies = [copy, new]
 
     def pull(self, copy: Copy) -> None:
-        (other,) = (one for one in self._copies if one is not copy)
+        (other,) = (one for one in self.copies if one is not copy)
         self._say(copy, f"commit both copies, and pull from {other.machine.name}")
-        for one in self._copies:
+        for one in self.copies:
             one.commit()
         copy.git("pull", "--no-rebase", "--no-edit", str(other.folder), "main", codes=(0, 1))
         if conflicts := copy.git("diff", "--name-only", "--diff-filter=U").split():
@@ -217,7 +217,7 @@ class History:
         copy.git("merge-base", "--is-ancestor", "FETCH_HEAD", "HEAD")
 
     def merge_after_both_have_run(self, copy: Copy) -> None:
-        for one in self._copies:
+        for one in self.copies:
             self._random.choice(self._list_edits())(one)
             self.run(one)
         self.pull(copy)
@@ -248,7 +248,7 @@ class History:
         self._say(copy, f"write {number} to {name}")
         copy.write({name: f"{number}\n"})
 
-    def _rename(self, copy: Copy, old: str) -> None:
+    def rename(self, copy: Copy, old: str) -> None:
         """Rename a source, also where a script or quorate.toml names it."""
         new = re.sub(r"\d*\.", f"{next(self._numbers)}.", old)
         self._say(copy, f"rename {old} to {new}")
@@ -274,7 +274,7 @@ class History:
         keep_records_in(copy.machine / "cache", self._monkeypatch)
         with contextlib.chdir(copy.folder):
             done = cli_for(self._capfd, self._monkeypatch, copy.machine / "home")(*line.split())
-        if done.code != 0 or copy in self._copies:
+        if done.code != 0 or copy in self.copies:
             self.log += [f"    {one}" for one in done.err.splitlines()]
         assert done.code == 0, done
         return Outcome(done.out, copy.read())
@@ -283,11 +283,15 @@ class History:
         self.log.append(f"{copy.machine.name}: {action}")
 
 
+@pytest.fixture(autouse=True)
+def _git_without_settings(monkeypatch):
+    for name, value in GIT_ENVIRONMENT.items():
+        monkeypatch.setenv(name, value)
+
+
 @pytest.mark.parametrize("seed", seeds(10))
 @pytest.mark.parametrize("results", ["committed", "ignored"])
 def test_every_run_of_a_random_history_equals_a_run_from_scratch(results, seed, tmp_path, capfd, monkeypatch):
-    for name, value in GIT_ENVIRONMENT.items():
-        monkeypatch.setenv(name, value)
     history = History(f"{results} {seed}", tmp_path, capfd, monkeypatch)
     with native_visible():
         try:
@@ -296,3 +300,52 @@ def test_every_run_of_a_random_history_equals_a_run_from_scratch(results, seed, 
         except AssertionError as failure:
             failure.add_note("\n".join(["The history:", *history.log]))
             raise
+
+
+def pull_and_rename_with_other_results(history, first, second):
+    history.edit_data(first)
+    history.run(first)
+    history.run(second)
+    history.pull(second)
+    history.rename_directory(second)
+    history.run(second)
+
+
+def pull_a_renamed_script_without_a_former_result(history, first, second):
+    history.run(second)
+    history.rename(first, "split.py")
+    (first.folder / "samples/c.txt").unlink()
+    history.run(first)
+    (first.folder / "parts/c.txt").unlink()
+    history.run(first)
+    history.pull(second)
+    history.rename_directory(second)
+    history.run(second)
+
+
+def take_the_lock_and_the_results_from_different_sides(history, first, second):
+    for copy, name in ((first, "a"), (second, "c")):
+        copy.write({f"samples/{name}.txt": "4000\n"})
+        history.run(copy)
+        copy.commit()
+    first.git("pull", "--no-rebase", "--no-edit", str(second.folder), "main", codes=(1,))
+    first.git("checkout", "--theirs", "table.txt", "estimate.txt", "fit.cache")
+    first.git("checkout", "--ours", LOCK)
+    first.commit()
+    history.run(first)
+
+
+@pytest.mark.parametrize(
+    ("actions", "ignored"),
+    [
+        (pull_and_rename_with_other_results, IGNORED_RESULTS),
+        (pull_a_renamed_script_without_a_former_result, IGNORED_RESULTS),
+        (take_the_lock_and_the_results_from_different_sides, ""),
+    ],
+    ids=["renamed directory", "renamed script", "mixed merge"],
+)
+def test_a_result_that_the_present_lock_does_not_know_is_no_input(actions, ignored, tmp_path, capfd, monkeypatch):
+    history = History("fixed", tmp_path, capfd, monkeypatch)
+    with native_visible():
+        history.start(ignored)
+        actions(history, *history.copies)

@@ -40,10 +40,11 @@ def _read_options(fields: dict[str, object], kind: type[_Options]) -> _Options:
 
 
 def _run(order: Order, tree: Path, output: OutputOptions) -> int:
-    from quorate.cli.jobs.bundle_making import run_project
+    from quorate.cli.jobs.bundle_making import run_steps
     from quorate.cli.options.bundle_options import HostedResultOptions
     from quorate.cli.options.job_options import JobOptions
     from quorate.publishing.project_record import ProjectRecord
+    from quorate.publishing.project_runs import ProjectChoices
 
     options = _read_options(order.options[0], JobOptions)
     wanted = _read_options(order.options[1], HostedResultOptions)
@@ -53,7 +54,7 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
         shutil.rmtree(tree.parent / "spool", ignore_errors=True)
     ProjectRecord().import_own_files(order.own_files)
     try:
-        return run_project(order.words, options, wanted, output, clock_ms=order.clock_ms, place=place)
+        return run_steps(order.words, options, wanted, output, ProjectChoices(order.clock_ms, place=place))
     finally:
         (tree / messages.OWN_FILES).write_bytes(ProjectRecord().export_own_files())
         Path(LOCK_FILE).unlink(missing_ok=True)  # the user's machine updates its own, and decides what is private

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import cache
 from pathlib import Path
 
@@ -14,10 +15,14 @@ from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.publishing.decisions import read_decisions
 from quorate.publishing.derived_outputs import is_among
-from quorate.publishing.lock_file import Entries, Result, read_lock, write_lock
+from quorate.publishing.lock_file import FORMAT, Entries, Result, parse_lock, read_lock, write_lock
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, OwnFile, ProjectRecord, open_record
 from quorate.publishing.saved_command import SavedCommand, read_command
+from quorate.scripts.tracked_files import ask_git
+
+COMMITS_MAX = 20
+SOUGHT_DIGESTS_MAX = 500
 
 
 @contextlib.contextmanager
@@ -47,6 +52,7 @@ def _read_into(record: ProjectRecord) -> Entries:
     state = record.state
     listed = Entries()
     top = _find_top()
+    successors = {}
     for line in read_lock():
         listed.steps += line.steps
         listed.folder |= line.folder
@@ -56,15 +62,43 @@ def _read_into(record: ProjectRecord) -> Entries:
                 continue
             listed.result[name] = result
             file = state.files.setdefault(name, OwnFile(result.step, b"", []))
+            successors[file.step] = result.step
             file.step = result.step
             file.arguments = bytes.fromhex(result.arguments)
             if (sha256 := bytes.fromhex(result.sha256)) not in file.digests:
                 file.digests.insert(0, sha256)
                 record.claimed.add(name)
+    record.follow_renamed_scripts(successors)
+    _add_committed_contents(record, listed.result.keys())
     state.steps = listed.steps or state.steps
     record.packages = listed.packages if os.path.lexists(LOCK_FILE) else None
     state.folders |= {name: step for name, step in listed.folder.items() if _holds_result(name, listed)}
     return listed
+
+
+def _add_committed_contents(record: ProjectRecord, names: Collection[str]) -> None:
+    """Recognise results whose content only another commit of the lock has.
+
+    That happens after a merge that took the lock from one side and the results from the other.
+    """
+    unknown = {}
+    for name in names:
+        if os.path.isfile(name) and not record.is_own_file(name):
+            with contextlib.suppress(OSError), open(name, "rb") as file:
+                unknown[name] = hashlib.file_digest(file, "sha256").hexdigest()
+    if not unknown:
+        return
+    pattern = "|".join(list(unknown.values())[:SOUGHT_DIGESTS_MAX])
+    search = ("log", f"-n{COMMITS_MAX}", "--full-history", "-m", "--patch", "--unified=0", "--format=", f"-G{pattern}")
+    plain = ("--no-ext-diff", "--no-textconv", "--no-show-signature", "--no-color")
+    for line in ask_git(Path(), *search, *plain, "--", LOCK_FILE).split("\n"):
+        if not line.startswith(("+result.", "-result.")):
+            continue
+        with contextlib.suppress(UserError):
+            for name, result in parse_lock(f"format = {FORMAT}\n{line[1:]}")[-1].result.items():
+                if unknown.get(name) == result.sha256:
+                    record.state.files[name].digests.insert(0, bytes.fromhex(unknown.pop(name)))
+                    record.claimed.add(name)
 
 
 def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:

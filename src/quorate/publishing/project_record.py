@@ -13,7 +13,7 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
@@ -240,6 +240,14 @@ class ProjectRecord:
         self.state.steps = sorted({*earlier, *present})
         return self.state.steps
 
+    def follow_renamed_scripts(self, successors: Mapping[str, str]) -> dict[str, str]:
+        """Give all results of each script that is gone to its successor, and return those pairs."""
+        renamed = {old: new for old, new in successors.items() if old != new and is_gone(old)}
+        self.state.folders = {name: renamed.get(step, step) for name, step in self.state.folders.items()}
+        for file in self.state.files.values():
+            file.step = renamed.get(file.step, file.step)
+        return renamed
+
     def find_saved_file(self, sha256: bytes) -> Path | None:
         """Return a saved file that still has this content."""
         names = (name for name, own in self.state.files.items() if own.digests[-1] == sha256)
@@ -300,7 +308,7 @@ def open_record(progress: Progress) -> Iterator[ProjectRecord]:
                 fcntl.flock(lock, fcntl.LOCK_EX)
             _remove_old_steps(folder)
             if is_new:
-                _remove_orphans(folder.parent)
+                _take_over_orphans(ProjectRecord())
         yield ProjectRecord()
 
 
@@ -360,8 +368,17 @@ def _remove_old_steps(folder: Path) -> None:
         path.unlink()
 
 
-def _remove_orphans(parent: Path) -> None:
-    """Remove the records of directories that no longer exist, because they hold copies of results."""
-    for folder in parent.iterdir():
-        if (state := _read(folder / _STATE, ProjectState)) and not os.path.lexists(state.folder):
-            shutil.rmtree(folder, ignore_errors=True)
+def _take_over_orphans(record: ProjectRecord) -> None:
+    """Remove the records of directories that no longer exist, because they hold copies of results.
+
+    If the current directory has the very files that one of them has saved, it was renamed, and keeps its results.
+    The lock does not list them all.
+    """
+    for folder in record.folder.parent.iterdir():
+        state = _read(folder / _STATE, ProjectState)
+        if state is None or os.path.lexists(state.folder):
+            continue
+        if any(file.stamp and file.stamp == _stamp(name) for name, file in state.files.items()):
+            record.state = replace(state, folder=record.state.folder, checks=[], last_bundle=None, last_run=None)
+            record.save()
+        shutil.rmtree(folder, ignore_errors=True)

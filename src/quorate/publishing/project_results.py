@@ -30,7 +30,7 @@ from quorate.publishing.decisions import read_decisions
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_lock import find_private_results
-from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, is_gone
+from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord
 from quorate.publishing.project_view import ProjectView, list_parents
 from quorate.publishing.saved_permissions import remember_links, require_link_permission
 from quorate.publishing.step_results import StepRun, match_patterns
@@ -163,7 +163,9 @@ def review_old_results(record: ProjectRecord, run: ProjectRun, out: Path | None,
     wanted = _list_wanted(run, {name: paths[name] for name in hidden})
     is_complete = run.ran.elements[0].ok
     if is_complete:
-        _follow_renamed_scripts(record, {name: writers[name] for name in hidden - left}, progress)
+        successors = {files[name].step: writers[name] for name in sorted(hidden - left)}
+        for old, new in record.follow_renamed_scripts(successors).items():
+            progress("note", printable(f"{old} is gone, so {new} takes over its results"))
     scripts = {step.name for step in run.steps} | run.view.named
     if names := sorted(name for name in wanted & left if files[name].step not in scripts):
         said = f"a step looks for {some(names)}, from {printable(files[names[0]].step)}, which is no longer a step"
@@ -203,23 +205,13 @@ def _find_writers(run: ProjectRun, out: Path | None, hidden: Collection[str]) ->
 
 def _list_wanted(run: ProjectRun, hidden: Mapping[str, str]) -> set[str]:
     """Return the hidden results that a step has looked for or would have listed. `hidden` has their paths by name."""
-    patterns = {pattern for step in run.steps for pattern in (*step.result.listings, *step.result.sought)}
     folders = (list_parents(hidden.values()) & run.view.hidden) - list_parents(run.ran.elements[0].files)
-    found = set(match_patterns(patterns, [*hidden.values(), *folders]))
+    absent = {*hidden.values(), *folders}
+    found: set[str] = set()
+    for step in run.steps:
+        found.update(match_patterns((*step.result.listings, *step.result.sought), absent))
+        absent -= step.outputs.keys()  # the later steps have found the new file
     return {name for name, path in hidden.items() if path in found or not found.isdisjoint(list_parents([path]))}
-
-
-def _follow_renamed_scripts(record: ProjectRecord, rewritten: Mapping[str, str], progress: Progress) -> None:
-    """Give all results of a script that is gone to the step that has written one of them again."""
-    state = record.state
-    successors = {state.files[name].step: step for name, step in sorted(rewritten.items())}
-    for old, new in successors.items():
-        if old == new or not is_gone(old):
-            continue
-        progress("note", printable(f"{old} is gone, so {new} takes over its results"))
-        state.folders |= {name: new for name, step in state.folders.items() if step == old}
-        for file in (file for file in state.files.values() if file.step == old):
-            file.step = new
 
 
 def _list_sources(run: ProjectRun) -> dict[str, list[str]]:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from quorate.bundle.verify import BundleCheck
     from quorate.publishing.making import MadeBundle
     from quorate.publishing.rerunning import RerunResult, Risk
+    from quorate.scripts.request import RunRequest
 
 PathName: TypeAlias = str | os.PathLike[str]
 
@@ -89,14 +90,10 @@ def make_bundle(
         made = quorate.make_bundle("study.py", "study.zip", files=["visits.csv"])
         print(made.signer, [file.path for file in made.report.data])
     """
-    from quorate.publishing import recipes
     from quorate.publishing.decisions import Consent, read_decisions, save_before_run
     from quorate.publishing.making import require_script
     from quorate.publishing.project_bundles import ProjectBundleMaker
     from quorate.publishing.project_runs import ProjectChoices
-    from quorate.publishing.saved_command import SavedCommand
-    from quorate.publishing.saved_permissions import list_permissions, require_permissions
-    from quorate.texts.strict_parsers import ms_of
 
     _require_type(str | os.PathLike, "a path", script=script, bundle=bundle)
     _require_type(bool, "True or False", nearest_versions=nearest_versions, skip_missing=skip_missing)
@@ -126,19 +123,32 @@ def make_bundle(
         "package": _list_names("packages", packages),
         "skip_missing": skip_missing,
     }
-    typed = {name: value for name, value in options.items() if value != recipes.DEFAULTS[name]}
-    command = recipes.choose_named_command([os.fspath(script), *arguments], typed, notes)
-    command = recipes.add_typed_options(command, typed)
-    require_permissions(command, list(list_permissions(SavedCommand(**typed))), ask=None)
-    request = recipes.make_recipe(command, "project", is_own=True)
-    request = dataclasses.replace(request, inputs=(stdin,), readers="", note=lambda line: notes("note", line))
-    clock_ms = ms_of(command.clock) if command.clock and not new_clock else None
+    request, clock_ms = _make_recipe([os.fspath(script), *arguments], options, stdin, notes)
     withheld = _list_names("withhold", withhold)
     disclosed = _list_names("disclose", disclose)
     save_before_run(withheld, notes)
     maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions(withheld, disclosed)), notes)
-    made = maker.make(request, ProjectChoices(clock_ms, has_new_clock=new_clock, is_forced=force), folder)
+    made = maker.make(
+        request, ProjectChoices(None if new_clock else clock_ms, has_new_clock=new_clock, is_forced=force), folder
+    )
     return dataclasses.replace(made, notes=tuple(notes.lines))
+
+
+def _make_recipe(
+    words: Sequence[str], options: dict[str, Any], stdin: bytes, notes: _Notes
+) -> tuple[RunRequest, int | None]:
+    """Return the request for these arguments and the options of `quorate.toml`, and the clock that this file has."""
+    from quorate.publishing import recipes
+    from quorate.publishing.saved_command import SavedCommand
+    from quorate.publishing.saved_permissions import list_permissions, require_permissions
+    from quorate.texts.strict_parsers import ms_of
+
+    typed = {name: value for name, value in options.items() if value != recipes.DEFAULTS[name]}
+    command = recipes.add_typed_options(recipes.choose_named_command(words, typed, notes), typed)
+    require_permissions(command, list(list_permissions(SavedCommand(**typed))), ask=None)
+    request = recipes.make_recipe(command, "project", is_own=True)
+    request = dataclasses.replace(request, inputs=(stdin,), readers="", note=lambda line: notes("note", line))
+    return request, ms_of(command.clock) if command.clock else None
 
 
 def verify_bundle(

@@ -36,12 +36,18 @@ def list_tracked() -> set[str]:
     is_home = Path(os.path.realpath(os.path.expanduser("~"))).is_relative_to(top)
     if is_home or not os.path.lexists(top / ".git"):
         return set()
+    listing = ask_git(top, "--work-tree=.", "ls-files", "-z")
+    tracked = {os.path.join(top, name) for name in listing.split("\0") if name}
+    return tracked if any(path.startswith(f"{here}/") for path in tracked) else set()
+
+
+def ask_git(folder: Path, *arguments: str) -> str:
+    """Return what git prints in a repository that may be a stranger's, or nothing if it fails."""
     import subprocess  # most scripts read nothing outside, and should not wait for this
 
-    command = ("git", "-c", "core.fsmonitor=", "--work-tree=.", "ls-files", "-z")
+    command = ("git", "-c", "core.fsmonitor=", *arguments)
     try:
-        done = subprocess.run(command, cwd=top, env=git_variables(), capture_output=True, timeout=GIT_S, check=True)
+        done = subprocess.run(command, cwd=folder, env=git_variables(), capture_output=True, timeout=GIT_S, check=True)
     except (OSError, subprocess.SubprocessError):
-        return set()
-    tracked = {os.path.join(top, name) for name in os.fsdecode(done.stdout).split("\0") if name}
-    return tracked if any(path.startswith(f"{here}/") for path in tracked) else set()
+        return ""
+    return os.fsdecode(done.stdout)

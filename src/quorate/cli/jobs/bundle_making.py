@@ -27,7 +27,7 @@ from quorate.cli.terminal.bundle_summary import announce_bundle
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.draft import Draft
 from quorate.client.local.missing_file_reruns import RunAllowance
-from quorate.client.local.places import HERE, Place, Watch
+from quorate.client.local.places import Watch
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile
@@ -86,31 +86,42 @@ def run_project(
     *,
     clock_ms: int | None,
     on_drafted: Callable[[], None] = lambda: None,
-    place: Place = HERE,
 ) -> int:
-    """Run the project's steps, and write their bundle if the options name one."""
-    where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
+    """Run the project's steps in the place that the options name, and write their bundle if they name one."""
     if options.runtime not in ("", NATIVE):
-        return _bundle_in_webassembly(words, options, result_options, where, output)
+        return _bundle_in_webassembly(words, options, result_options, output)
+    if not result_options.is_detached:
+        choices = ProjectChoices(clock_ms, on_drafted=lambda draft: on_drafted())
+        return run_steps(words, options, result_options, output, choices)
+    from quorate.cli.hosts.starting import start_run  # other runs should not wait for this
+
+    destination(result_options.out)  # a mistake should not cost a login
+    parse_array(result_options.seeds, "", options.seed)
+    remember_links(options.dir)
+    options = forced_here(options, "")
+    return start_run(request_of(options, words, "project"), options, result_options, output, clock_ms, on_drafted)
+
+
+@foreground.interrupt_on_termination()
+def run_steps(
+    words: Sequence[str],
+    options: JobOptions,
+    result_options: RunResultOptions,
+    output: OutputOptions,
+    choices: ProjectChoices,
+) -> int:
+    """Run the project's steps from this process, which may be that of a host, and return the exit code."""
+    where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
     options = options if options.away else forced_here(options, "")
     request = request_of(options, words, "project")
-    if result_options.is_detached:
-        from quorate.cli.hosts.starting import start_run  # other runs should not wait for this
-
-        parse_array(result_options.seeds, "", options.seed)  # a mistake should not cost a login
-        remember_links(options.dir)
-        return start_run(request, options, result_options, output, clock_ms, on_drafted)
     runner = _ShownRunner(options, where, output)
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None
-    choices = ProjectChoices(
+    choices = choices._replace(
         unsent=hosted.unsent if hosted else (),
-        clock_ms=clock_ms,
         has_new_clock=result_options.new_clock,
         is_forced=result_options.force,
         array=parse_array(result_options.seeds, result_options.each, options.seed),
         excluded=[Path(SAVED_COMMAND_FILE)],
-        on_drafted=lambda draft: on_drafted(),
-        place=place,
     )
     if options.away:
         with holding_notes(), open_project(request, choices, runner) as project:
@@ -190,11 +201,7 @@ class _WebAssemblyMaker(BundleMaker):
 
 
 def _bundle_in_webassembly(
-    words: Sequence[str],
-    options: JobOptions,
-    result_options: RunResultOptions,
-    where: Destination,
-    output: OutputOptions,
+    words: Sequence[str], options: JobOptions, result_options: RunResultOptions, output: OutputOptions
 ) -> int:
     """Make a bundle from the files that the script's text names, because only the native sandbox observes reads."""
     for name in ("save", "force", "new_clock", "disclose", "seeds", "each", "on", "slurm"):
@@ -206,6 +213,7 @@ def _bundle_in_webassembly(
         raise errors.ContradictoryOptions(
             "a saved command needs the runtime native", field="runtime", fix="omit --runtime"
         )
+    where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
     maker = _WebAssemblyMaker(result_options.bundle, result_options.withhold, print_progress(is_json=output.json))
 
     def publish(first: FirstRun) -> dict[str, Any]:
