@@ -181,7 +181,8 @@ class RunRecord:
             fix = "if they differ, activate it before you start the job, or list them in environment.yml"
             lines.append(f"the job's own packages stood in for those of the environment {some(entered)}; {fix}")
         job = self._origin.job if self._origin else JobFolders()
-        if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in self._sent]:
+        lost = self._sent - self._made  # a tool such as Snakemake removes a result before it writes it again
+        if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in lost]:
             lines.append(
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
             )
