@@ -22,6 +22,7 @@ ELSEWHERE = {
     "--privacy": ("scripts/languages/python/preflight_checks.py",),
     "--explicit": ("environments/conda/solving.py",),
     "--format": ("environments/wheels/declared_packages.py",),
+    "--away": ("publishing/project_jobs.py",),
     "--allow": ("publishing/needed_limits.py", "publishing/rerunning.py"),
     "--network": ("publishing/needed_limits.py", "publishing/packages.py", "publishing/rerunning.py"),
     "--opening": ("publishing/rerun_inputs.py",),
@@ -30,7 +31,7 @@ ELSEWHERE = {
     "--sample": ("publishing/rerunning.py",),
     "--sign": ("publishing/rerunning.py", "publishing/ssh_signing.py"),
 }
-"""The files that suggest an option only for WebAssembly, for secret shares, for conda or pip, or for a rerun."""
+"""The files that suggest an option only for WebAssembly, for secret shares, for conda or pip, for providers or a rerun."""
 
 
 def list_fixes(path: Path) -> Iterator[str]:

@@ -10,7 +10,7 @@ from tests.support.scripts import write
 from quorate.client.local import machine_limits
 from quorate.errors import RerunDiffers
 from quorate.execute.native.engine import NativeScripts
-from quorate.publishing.making import BundleMaker
+from quorate.publishing.making import BundleMaker, LocalRunner
 from quorate.scripts.request import RunRequest
 
 pytestmark = pytest.mark.slow
@@ -83,6 +83,7 @@ def test_a_run_of_given_files_blames_memory_only_after_a_run_with_the_first_limi
     write({"a.py": f"import os\nprint({value})"})
     vary_output(monkeypatch, "abc")
     maker = BundleMaker(Path(BUNDLE), (), lambda label, line: None)
-    with maker.run_first(RunRequest(program="a.py")) as first, pytest.raises(RerunDiffers) as raised:
+    first = maker.run_first(RunRequest(program="a.py", runtime="native"), LocalRunner(lambda *_: None))
+    with pytest.raises(RerunDiffers) as raised:
         maker.publish(first)
     assert ("--memory-mib 1024" in str(raised.value)) == (value == MEMORY)

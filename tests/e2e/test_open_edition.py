@@ -5,7 +5,7 @@ from tests.support.projects import BUNDLE, open_author
 from tests.support.scripts import write
 
 from quorate.publishing import open_editions
-from quorate.publishing.making import BundleMaker
+from quorate.publishing.making import BundleMaker, LocalRunner
 from quorate.scripts.request import RunRequest
 
 pytestmark = pytest.mark.slow
@@ -30,5 +30,5 @@ def test_the_warning_comes_before_the_run_and_only_for_a_bundle(author):
 def test_the_bundle_of_a_request_gets_the_warning_too(author, tmp_path):
     lines = []
     maker = BundleMaker(tmp_path / "a.zip", [], lambda _, line: lines.append(line))
-    with maker.run_first(RunRequest(program="a.py")):
-        assert lines.count(open_editions.WARNING) == 1
+    maker.run_first(RunRequest(program="a.py", runtime="native"), LocalRunner(lambda *_: None))
+    assert lines.count(open_editions.WARNING) == 1

@@ -82,6 +82,7 @@ def test_a_renamed_directory_and_a_renamed_script_know_their_cache(author):
     write({"fit.py": CACHED, "eggs.txt": "4"})
     author.run("run --save fit.py")
     os.rename("../work", "../moved")
+    shutil.rmtree("../cache")
     write({"eggs.txt": "5"})
     done = author.run()
     assert (done.out, "fit.txt, which quorate.lock lists" in done.err) == ("5\n", True)

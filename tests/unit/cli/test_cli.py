@@ -261,7 +261,7 @@ def test_a_reader_that_goes_away_is_no_error(command: str, first: str) -> None:
 def test_a_reader_that_goes_away_before_a_title_is_no_error() -> None:
     program = (
         "import sys\nfrom quorate.cli import main\nfrom quorate.cli.terminal import render\n"
-        "main._run = lambda given: render.console().print('title')\n"
+        "main._run = lambda *_: render.console().print('title')\n"
         "sys.exit(main.main([]))"
     )
     reader, writer = os.pipe()
@@ -368,7 +368,7 @@ def test_a_table_breaks_no_word_on_a_narrow_terminal(columns: int) -> None:
 def test_ctrl_c_ends_a_loop_of_the_shell() -> None:
     program = (
         "import os, signal, time\nfrom quorate.cli import main, start\n"
-        "main._run = lambda given: (os.killpg(0, signal.SIGINT), time.sleep(20))\nraise SystemExit(start.start())"
+        "main._run = lambda *_: (os.killpg(0, signal.SIGINT), time.sleep(20))\nraise SystemExit(start.start())"
     )
     script = f"for turn in 1 2; do {shlex.join((sys.executable, '-c', program))}; done"
     done = subprocess.run(["bash", "-c", script], capture_output=True, text=True, timeout=60, start_new_session=True)
