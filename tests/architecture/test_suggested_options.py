@@ -31,7 +31,7 @@ ELSEWHERE = {
     "--sample": ("publishing/rerunning.py",),
     "--sign": ("publishing/rerunning.py", "publishing/ssh_signing.py"),
 }
-"""The files that suggest an option only for WebAssembly, for secret shares, for conda or pip, for providers or a rerun."""
+"""The files that suggest an option only for WebAssembly, for secret shares, conda, pip, providers or a rerun."""
 
 
 def list_fixes(path: Path) -> Iterator[str]:

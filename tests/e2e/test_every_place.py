@@ -165,3 +165,17 @@ def test_a_host_and_slurm_get_the_bytes_of_this_machine(author):
         shutil.copy(cluster.project / "study.zip", BUNDLE)
     assert read_bundle("out/") == expected
     author.require_same_rerun()
+
+
+def test_a_clone_in_another_time_zone_gets_the_same_day(author, monkeypatch):
+    write({"a.py": "import datetime; print(datetime.date.fromtimestamp(1_700_000_000))"})
+    monkeypatch.setenv("TZ", "Asia/Tokyo")
+    assert author.run("run --save a.py").out == "2023-11-15\n"
+    shutil.rmtree("../cache")
+    monkeypatch.setenv("TZ", "UTC")
+    done = author.run()
+    assert (done.out, "time zone Asia/Tokyo" in done.err) == ("2023-11-15\n", True)
+    assert author.run("run --env TZ=America/Lima").out == "2023-11-14\n"
+    assert 'time_zone = "Asia/Tokyo"' in Path("quorate.lock").read_text()
+    write({"quorate.lock": 'format = 1\ntime_zone = "../../../etc/localtime"'})
+    assert "line 2" in author.attempt("run").err

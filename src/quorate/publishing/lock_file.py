@@ -30,6 +30,8 @@ LINE_BYTES_MAX = 256 * KIB
 _HEADING = "# Quorate writes this file. Commit it, so that every copy of the project knows its results and packages."
 _IGNORED_LINE = re.compile(r"\s*(#|$)|<{7}|\|{7}|={7}|>{7}")
 _REPAIR = f"correct or delete that line, or restore the file with git checkout {LOCK_FILE}"
+ZONE_NAME = r"\A(?![/:]|.*\.\.)[\w+,.:<>/-]{0,100}\Z"
+"""A name or a rule of POSIX, but no path that leaves the directory of zones."""
 Name: TypeAlias = Annotated[str, msgspec.Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z")]
 
 
@@ -49,6 +51,7 @@ class Entries(msgspec.Struct, forbid_unknown_fields=True):
     """
 
     format: int | None = None
+    time_zone: Annotated[str, msgspec.Meta(pattern=ZONE_NAME)] = ""
     steps: list[Name] = []
     folder: dict[Name, Name] = {}
     packages: dict[Name, dict[str, Any]] = {}
@@ -103,6 +106,8 @@ def _read_file() -> str:
 
 
 def _format_lines(entries: Entries) -> Iterator[str]:
+    if entries.time_zone:
+        yield f"time_zone = {_format_value(entries.time_zone)}"
     if entries.steps:
         yield f"steps = {_format_value(sorted(set(entries.steps)))}"
     for section in ("folder", "packages", "result"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import re
 from collections.abc import Collection, Iterator
 from functools import cache
 from pathlib import Path
@@ -15,10 +16,11 @@ from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.publishing.decisions import read_decisions
 from quorate.publishing.derived_outputs import is_among
-from quorate.publishing.lock_file import FORMAT, Entries, Result, parse_lock, read_lock, write_lock
+from quorate.publishing.lock_file import FORMAT, ZONE_NAME, Entries, Result, parse_lock, read_lock, write_lock
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, OwnFile, ProjectRecord, open_record
 from quorate.publishing.saved_command import SavedCommand, read_command
+from quorate.scripts.settings.host_settings import name_own_zone
 from quorate.scripts.tracked_files import ask_git
 
 COMMITS_MAX = 20
@@ -26,7 +28,7 @@ SOUGHT_DIGESTS_MAX = 500
 
 
 @contextlib.contextmanager
-def open_with_lock(progress: Progress) -> Iterator[ProjectRecord]:
+def open_project_record(progress: Progress) -> Iterator[ProjectRecord]:
     """Yield the record with what the lock says, and update the lock when the block ends. Raises a UserError."""
     with open_record(progress) as record:
         listed = _read_into(record)
@@ -54,6 +56,7 @@ def _read_into(record: ProjectRecord) -> Entries:
     top = _find_top()
     successors = {}
     for line in read_lock():
+        listed.time_zone = listed.time_zone or line.time_zone
         listed.steps += line.steps
         listed.folder |= line.folder
         listed.packages |= line.packages
@@ -71,7 +74,9 @@ def _read_into(record: ProjectRecord) -> Entries:
     record.follow_renamed_scripts(successors)
     _add_committed_contents(record, listed.result.keys())
     state.steps = listed.steps or state.steps
-    record.packages = listed.packages if os.path.lexists(LOCK_FILE) else None
+    if os.path.lexists(LOCK_FILE):
+        record.packages = listed.packages
+        state.time_zone = listed.time_zone
     state.folders |= {name: step for name, step in listed.folder.items() if _holds_result(name, listed)}
     return listed
 
@@ -101,10 +106,16 @@ def _add_committed_contents(record: ProjectRecord, names: Collection[str]) -> No
                     record.claimed.add(name)
 
 
+def choose_time_zone(record: ProjectRecord) -> str:
+    """Return the zone for the lock. It is that of the first run, because it decides which day a time belongs to."""
+    name = record.state.time_zone or name_own_zone()
+    return name if re.match(ZONE_NAME, name) else ""
+
+
 def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
     """Return the entries for the results that are here, and the `listed` ones that only other copies may have."""
     state = record.state
-    entries = Entries(steps=state.steps, packages=record.packages or {})
+    entries = Entries(time_zone=choose_time_zone(record), steps=state.steps, packages=record.packages or {})
     top = _find_top()
     private = _find_private(record, listed)
     for name, file in state.files.items():

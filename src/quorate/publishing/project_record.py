@@ -107,6 +107,8 @@ class ProjectState(msgspec.Struct):
     checks: list[bytes] = []
     last_bundle: LastBundle | None = None
     last_run: LastRun | None = None
+    time_zone: str = ""
+    """That of the lock."""
     steps: list[str] = []
     """The scripts that the saved command has or has had."""
     sources: dict[str, list[str]] = {}
@@ -171,6 +173,7 @@ class ProjectRecord:
             self.state.folders |= other.folders
             self.state.sources |= other.sources
             self.state.steps = other.steps
+            self.state.time_zone = other.time_zone
             self.state.packages = other.packages
             self.state.has_new_packages = False
             if other.has_new_packages:

@@ -65,7 +65,7 @@ from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.author_results import tell_differences
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
-from quorate.publishing.project_lock import open_with_lock
+from quorate.publishing.project_lock import open_project_record
 from quorate.publishing.project_packages import ProjectPackages
 from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs
 from quorate.publishing.project_results import ProjectRun, check_links, review_old_results
@@ -76,6 +76,7 @@ from quorate.scripts.job_files import named_as
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
 from quorate.scripts.request import RunRequest
+from quorate.scripts.settings.host_settings import name_own_zone
 from quorate.scripts.steps.named_files import is_code
 
 ALWAYS_MAKE = "QUORATE_ALWAYS_MAKE=1"
@@ -149,6 +150,10 @@ class Project:
     ) -> _Outcome:
         request = dataclasses.replace(self.record.add_found(self._request), is_observed=is_observed)
         request = dataclasses.replace(request, lock_packages=self._packages.lock)
+        zone = self.record.state.time_zone
+        if zone and "TZ" not in request.environment and zone != name_own_zone():
+            request = dataclasses.replace(request, time_zone=zone)
+            self.runner.progress("clock", f"the steps have the project's time zone {zone}; --env TZ=ZONE sets another")
         if not is_observed:
             request = dataclasses.replace(request, recorded=find_recorded_inputs(self._request))
         if array := self._choices.array:  # they are not `named`, because a pattern gives no consent to publish them
@@ -458,7 +463,7 @@ class Project:
 def open_project(request: RunRequest, choices: ProjectChoices, runner: LocalRunner) -> Iterator[Project]:
     """Yield the project in the current directory, with the command that `request` describes."""
     with (
-        open_with_lock(runner.progress) as record,
+        open_project_record(runner.progress) as record,
         contextlib.closing(Project(request, choices, runner, record)) as project,
     ):
         yield project

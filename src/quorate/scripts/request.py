@@ -79,6 +79,8 @@ class RunRequest:
     """The files with the responses that earlier runs lacked, by their paths in the job."""
     seed: int | None = None
     """Of a script: another seed gives other random numbers."""
+    time_zone: str | None = None
+    """Of a project: the zone that stands for this machine's, unless the variable TZ is given."""
     hidden_seed: int | None = field(default=None, repr=False)
     """The client's addition to the default seed. `with_hidden_seed` chooses it."""
     local_files: Sequence[LocalFile] = field(default=(), repr=False)

@@ -17,7 +17,7 @@ from quorate.files.user_notes import VersionNote
 from quorate.model.environment_lock import CondaPackage
 from quorate.model.source_lock import PackageBuild, SourceArchive
 from quorate.publishing import project_packages
-from quorate.publishing.project_lock import open_with_lock
+from quorate.publishing.project_lock import open_project_record
 from quorate.publishing.project_packages import ProjectPackages
 from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import read_script
@@ -56,7 +56,7 @@ def choose(said=None, **fields):
     request = RunRequest(program="fit.py", **fields)
     needs = JobNeeds(Path.cwd(), request.versions, (read_script(script_of(Path("fit.py")), (), print),))
     progress = (lambda label, line: None) if said is None else (lambda label, line: said.append(line))
-    with open_with_lock(progress) as record:
+    with open_project_record(progress) as record:
         packages = ProjectPackages(record, request, progress)
         chosen = packages.lock(needs, print)
         packages.keep()

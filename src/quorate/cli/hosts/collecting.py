@@ -26,7 +26,7 @@ from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.workspace import path_fault
 from quorate.publishing.decisions import Consent, read_decisions
-from quorate.publishing.project_lock import find_private_results, open_with_lock
+from quorate.publishing.project_lock import find_private_results, open_project_record
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.saved_permissions import require_link_permission
 
@@ -45,7 +45,7 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     needed = messages.list_changed(results, present)
     is_new = PROJECT in ticket.places and not (out or ticket.is_collected)  # only then does the lock follow the results
-    opening = open_with_lock(print_progress(is_json=is_json)) if is_new else contextlib.nullcontext()
+    opening = open_project_record(print_progress(is_json=is_json)) if is_new else contextlib.nullcontext()
     make_private_folder(parent := cache_folder() / "fetched")
     with (
         tempfile.TemporaryDirectory(dir=parent) as name,

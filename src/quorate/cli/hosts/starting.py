@@ -26,7 +26,9 @@ from quorate.cli.terminal import confirmation, foreground, render
 from quorate.client.wall_clock import now_ms
 from quorate.execute.slurm.commands import parse_options
 from quorate.files.file_formatting import some
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.publishing.decisions import Decisions, read_decisions
+from quorate.publishing.project_lock import choose_time_zone
 from quorate.publishing.project_record import ProjectRecord
 from quorate.scripts.excluded_files import is_of_tool
 from quorate.scripts.job_files import placed
@@ -182,6 +184,8 @@ def _add_record(order: Order, files: HostFiles, clock_ms: int | None, has_new_cl
     record = ProjectRecord()
     record.state.clock_ms = clock_ms or (now_ms() // 1000 * 1000 if has_new_clock else record.state.clock_ms)
     record.save()
+    if os.path.lexists(SAVED_COMMAND_FILE):  # the host has no lock in a project's first run
+        record.state.time_zone = choose_time_zone(record)
     unsent = [name for name in (*files.list_unsent(), *files.list_neighbours()) if not is_of_tool(Path(name))]
     options = (order.options[0], order.options[1] | {"unsent": unsent})
     return replace(order, options=options, clock_ms=record.state.clock_ms, own_files=record.export_own_files())

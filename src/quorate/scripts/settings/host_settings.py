@@ -196,16 +196,14 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
         parts["root_names"] = names
     found = _zone(request, b"", is_secret)  # no word of the code is an obstacle here
     if isinstance(zone := found.get("zone"), tuple):
-        name = request.environment.get("TZ", os.environ.get("TZ", LOCAL_FILE)).removeprefix(":")
-        name = os.path.realpath(name).partition("/zoneinfo/")[2] if name.startswith("/") else name
-        parts["native_zone"] = (name, zone[0])
+        parts["native_zone"] = (name_zone(request.environment.get("TZ", request.time_zone)), zone[0])
     elif found and re.search(_MAY_BE_LOCAL, code):
         foreseen.append("zone")
     return parts
 
 
 def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
-    given = request.environment.get("TZ")
+    given = request.environment.get("TZ", request.time_zone)
     if given is None and is_secret:
         return {"zone": None}  # also in UTC, which would tell something too
     try:
@@ -251,6 +249,20 @@ class Zone(NamedTuple):
 
     tzif: bytes
     constants: dict[str, object]
+
+
+def name_zone(given: str | None = None) -> str:
+    """Return the name of the zone that this value of TZ, or else this process, has. It is empty for a mere file."""
+    name = (os.environ.get("TZ", LOCAL_FILE) if given is None else given).removeprefix(":")
+    return os.path.realpath(name).partition("/zoneinfo/")[2] if name.startswith("/") else name
+
+
+def name_own_zone() -> str:
+    """Return a name under which other machines find the zone of this process, or an empty text if it has none."""
+    try:
+        return name_zone() if zone_of() else "UTC"
+    except InvalidField:
+        return ""
 
 
 def zone_of(given: str | None = None) -> Zone | None:
