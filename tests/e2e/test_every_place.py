@@ -85,13 +85,20 @@ def test_a_run_that_is_no_project_run_ignores_the_saved_command_and_says_so(auth
     assert author.run("run --here --runtime native a.py").out == before.out != saved.out
 
 
-def test_a_strangers_saved_option_needs_permission_also_for_a_named_program(author, monkeypatch):
+@pytest.mark.parametrize("option", ['env = ["PRIVATE"]', 'file = ["absent.txt"]'])
+def test_a_saved_option_that_cannot_be_used_does_not_stop_a_named_program(author, monkeypatch, option):
     monkeypatch.setenv("PRIVATE", "value")
-    write({"a.py": "print(1)", "b.py": "print(2)", "quorate.toml": 'program = "a.py"\nenv = ["PRIVATE"]'})
-    author.refuse("a.py", "not yet allowed")
-    with pytest.raises(quorate.errors.NotAllowed):
-        quorate.make_bundle("a.py", BUNDLE)
-    assert author.publish("b.py").out == "2\n"
+    write({"a.py": "import os; print(os.getenv('PRIVATE'))", "quorate.toml": f'program = "a.py"\n{option}'})
+    done = author.publish("a.py")
+    assert (done.out, "only the seed and the clock" in done.err) == ("None\n", True)
+    assert quorate.make_bundle("a.py", BUNDLE).stdout == b"None\n"
+
+
+def test_a_new_clock_from_python_is_saved(author):
+    write({"a.py": "import time; print(time.time())", "quorate.toml": 'program = "a.py"\nclock = 2020-01-01T00:00:00Z'})
+    before = author.run().out
+    after = quorate.make_bundle("a.py", BUNDLE, new_clock=True).stdout.decode()
+    assert before != after == author.run().out
 
 
 def test_four_providers_and_a_clone_get_the_bytes_of_this_machine(author, user, monkeypatch, tmp_path):
@@ -179,3 +186,27 @@ def test_a_clone_in_another_time_zone_gets_the_same_day(author, monkeypatch):
     assert 'time_zone = "Asia/Tokyo"' in Path("quorate.lock").read_text()
     write({"quorate.lock": 'format = 1\ntime_zone = "../../../etc/localtime"'})
     assert "line 2" in author.attempt("run").err
+
+
+def test_a_withheld_file_outside_the_project_keeps_it_from_providers(author, user):
+    write({"a.py": "import sys; print(len(sys.stdin.read()))", "../p.csv": "name\nAnna Example\n"})
+    author.run("run --save --withhold ../p.csv --input ../p.csv a.py")
+    assert "cannot go to providers" in " ".join(user("run --away").err.split())
+
+
+def test_a_saved_consent_sends_no_file_and_a_later_command_saves_no_result_as_an_input(author, user):
+    write({"a.py": "open('n.txt', 'w').write(open('data.txt').read())", "data.txt": "1"})
+    author.run("run --save --send-needed a.py")
+    assert "data.txt" in user("run --away").err
+    job = json.loads(user("run --away --send-needed --json").out)["job"]
+    assert "--out" in user(f"result {job}").err
+    assert (user(f"result {job} --out ../later").code, Path("../later/n.txt").read_text()) == (0, "1")
+
+
+def test_the_advice_about_files_for_providers_names_no_old_result(author, user):
+    fills = "if not os.path.exists('fit.txt'):\n    open('fit.txt', 'w').write(open('raw.txt').read())"
+    write({"fit.py": f"import os\n{fills}", "show.py": "print(open('fit.txt').read())", "raw.txt": "3"})
+    author.run("run --save fit.py --then show.py")
+    write({"raw.txt": "303"})
+    advice = " ".join(user("run --away").err.split()).rpartition("type: quorate ")[2]
+    assert (advice, user(advice).out) == ("run --file raw.txt --away", "303\n")

@@ -51,8 +51,8 @@ def starts(monkeypatch):
 def test_a_step_that_replaces_its_old_results_completes_twice(author, starts, look):
     write({"a.py": REPLACES.format(look=look), "data/eggs.txt": "4", **OLD})
     said = read_field(author.publish("a.py"), "again")
-    assert starts == [True, True, False]
-    assert ("a second time" in said, "1 further start that" in said) == (True, True)
+    assert starts == [True, True, False, False]  # the probes of the data and of its directory
+    assert ("a second time" in said, "2 further starts that" in said) == (True, True)
     assert (set(read_bundle("in/")), read_bundle("out/")) == ({"a.py", "data/eggs.txt"}, dict.fromkeys(OLD, b"4"))
     assert sorted(os.listdir("out")) == ["0.1.txt", "0.txt", "1.1.txt", "1.txt", "2.1.txt", "2.txt"]
     author.require_same_rerun()
@@ -69,7 +69,7 @@ def test_a_later_step_still_reads_the_new_result(author, starts):
 def test_results_that_change_because_old_ones_exist_come_from_a_third_run_without_them(author, starts):
     write({"a.py": REPLACES.format(look="eggs += '!' * os.path.exists(name)"), "data/eggs.txt": "4", **OLD})
     done = author.publish("a.py")
-    assert (starts, read_bundle("out/")) == ([True, True, True, False], dict.fromkeys(OLD, b"4"))
+    assert (starts, read_bundle("out/")) == ([True, True, True, False, False], dict.fromkeys(OLD, b"4"))
     assert "start over without the old results out/0.txt" in read_field(done, "again")
     assert ("could not be tested" in done.err, Path("out/2.1.txt").read_text()) == (False, "4")
     author.require_same_rerun()
@@ -111,6 +111,7 @@ def test_a_correct_cache_is_computed_only_twice(author, starts):
     "sign",
     [
         "try:\n    os.mkdir('table')\nexcept FileExistsError:\n    pass\nelse:",
+        "if not os.path.exists('table/sum'):\n    os.makedirs('table')",
         "if 'table' not in os.listdir():\n    os.mkdir('table')",
     ],
 )

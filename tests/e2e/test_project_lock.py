@@ -1,5 +1,6 @@
 """`quorate.lock` tells every copy of a project which files are old results."""
 
+import gzip
 import hashlib
 import os
 import shutil
@@ -175,3 +176,41 @@ def test_an_unwritable_lock_stops_nothing_and_a_later_run_writes_it(author, monk
     written = LOCK.stat().st_ino
     done = author.run()
     assert (done.out, read_field(done, "skipped"), LOCK.stat().st_ino) == ("3\n", "", written)
+
+
+def test_an_entry_that_only_the_lock_had_ends_with_it(author):
+    write({"a.py": "import os; print(os.path.exists('in.txt'))", "in.txt": "1"})
+    author.run("run --save a.py")
+    right = LOCK.read_text()
+    LOCK.write_text(f'{right}result."in.txt" = {{ step = "a.py", sha256 = "{hashlib.sha256(b"1").hexdigest()}" }}')
+    assert author.run().out == "False\n"
+    LOCK.write_text(right)
+    assert (author.run().out, LOCK.read_text()) == ("True\n", right)
+
+
+def test_the_names_of_elements_derive_from_their_withheld_inputs(author):
+    write({"a.py": "print(1)", "b.py": "import glob; open('n.txt', 'w').write(str(glob.glob('elements/*')))"})
+    write({"people/anna.csv": "1"})
+    author.run("run --save --withhold people --each 'people/*.csv' a.py --then b.py")
+    assert ("anna" in Path("n.txt").read_text(), "n.txt" in LOCK.read_text()) == (True, False)
+
+
+def test_results_are_not_called_old_because_one_run_saves_elsewhere(author):
+    write({"a.py": "open('n.txt', 'w').write('1')"})
+    author.run("run --save a.py")
+    assert "old results" not in author.run("run --out ../other").err
+
+
+def test_a_file_of_a_plain_run_that_agrees_with_the_result_is_kept_and_is_an_old_result(author):
+    packs = "for name in open('names.txt').read().split():\n    gzip.open(f'out/{name}.gz', 'wb').close()"
+    write(
+        {"a.py": f"import gzip\n{packs}", "b.py": "import glob; print(sorted(glob.glob('out/*')))", "names.txt": "a b"}
+    )
+    own = gzip.compress(b"", mtime=1)
+    Path("out").mkdir()
+    for name in "ab":
+        Path(f"out/{name}.gz").write_bytes(own)
+    author.run("run --save a.py --then b.py")
+    write({"names.txt": "a"})
+    assert author.run().out == "['out/a.gz']\n"
+    assert {path.name: path.read_bytes() for path in Path("out").iterdir()} == {"a.gz": own, "b.gz": own}

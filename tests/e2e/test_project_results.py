@@ -49,11 +49,13 @@ def test_a_real_difference_is_told_for_as_long_as_the_authors_file_lies_there(au
     made = quorate.make_bundle("study.py", "../other.zip")
     assert ([*made.differences], sum(TOLD in note for note in made.notes)) == (["mean.txt"], 1)
 
-    write({"study.py": STUDY.replace("0.3", "0.4")})
-    assert "your sum.txt differs" in author.run().err
     assert {name: Path(name).read_text() for name in OWN} == OWN
+
+    # A file that has agreed with the result is an old result, as one with the same bytes is.
+    write({"study.py": STUDY.replace("0.3", "0.4")})
+    assert "replaced sum.txt; kept your mean.txt" in read_field(author.run(), "done")
     replaced = json.loads(author.run(f"publish {BUNDLE} --out . --json").out)
-    assert [*replaced["bundle"]["differences"]] == ["mean.txt", "sum.txt"]
+    assert [*replaced["bundle"]["differences"]] == ["mean.txt"]
     assert "differs" not in author.run().err
 
 

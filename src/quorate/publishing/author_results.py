@@ -9,7 +9,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import gzip
-import hashlib
 import io
 import json
 import os
@@ -31,15 +30,18 @@ from quorate.files.zip_archives import ZIP_MAGIC
 from quorate.model.units import MIB
 from quorate.publishing.differences import compare_contents, describe_numbers, differ_by_rounding
 from quorate.publishing.progress import Progress
-from quorate.publishing.project_record import ProjectRecord
+from quorate.publishing.project_record import ProjectRecord, hash_file
 
 BYTES_MAX = 32 * MIB
 """Larger files, and those that unpack to more, are compared only byte by byte."""
 PIXELS_MAX = 50_000_000
+LINES_MAX = 500_000
 LINES_SHOWN = 4
 NOT_COMPARED = "the bytes differ, and Quorate cannot compare such files in any other way"
 _FIGURES = (".eps", ".jpeg", ".jpg", ".pdf", ".png", ".svg", ".tif", ".tiff")
 _IMAGES = (b"\x89PNG", b"\xff\xd8\xff", b"II*\0", b"MM\0*")
+_TIFF_BANDS = 277
+_TIFF_EXTENSIONS = 32768
 _DRAWING = re.compile(rb"%PDF|%!PS|(<[?!][^>]*>\s*)*<svg")
 _METADATA = re.compile(
     rb"/(CreationDate|ModDate|Producer|Creator) ?\((\\.|[^\\)]){0,300}\)\s*|/ID ?\[[^]]{0,200}\]"
@@ -47,9 +49,11 @@ _METADATA = re.compile(
     rb"|%%(CreationDate|Creator):[^\n]*|<metadata>.{0,5000}?</metadata>",
     re.DOTALL,
 )
-_RANDOM_ID = re.compile(rb'(?:(?<=id=")|(?<=#))\w{0,20}[0-9a-f]{10}\b')
+_RANDOM_ID = re.compile(rb'(?:(?<=id=")|(?<=href="#)|(?<=url\(#))\w{0,20}[0-9a-f]{10}\b')
 _FONT = re.compile(rb'/(?:BaseFont|FontName) ?/(?:[A-Z]{6}\+)?([\w-]+)|<path id="([A-Z][\w-]{1,60})-[0-9a-f]+"')
-_MOMENT = re.compile(rb"\d{4}-\d\d-\d\d([ T]\d\d:\d\d[\d:.,]*)?|\w{3} \w{3} [ \d]\d [\d:]{8} (\w{3,5} )?\d{4}")
+_MOMENT = re.compile(
+    rb"\d{4}-\d\d-\d\d([ T]\d\d:\d\d(:\d\d(\.\d+|,\d{3}(?= ))?)?)?" rb"|\w{3} \w{3} [ \d]\d [\d:]{8} (\w{3,5} )?\d{4}"
+)
 
 
 def compare_results(record: ProjectRecord, result: Element, read: Collection[str]) -> dict[str, str]:
@@ -91,9 +95,7 @@ def _is_authors_result(name: str, record: ProjectRecord, *, is_input: bool) -> b
 
 def _compare_file(place: Path, content: FileContent, clock_ms: int) -> str | None:
     """Return how the result differs from the file, or None if they have the same bytes."""
-    with place.open("rb") as file:
-        sha256 = hashlib.file_digest(file, "sha256").digest()
-    if sha256 == hash_content(content):
+    if hash_file(place) == hash_content(content):
         return None
     if max(place.stat().st_size, measure_content(content)) > BYTES_MAX:
         return NOT_COMPARED
@@ -117,7 +119,9 @@ def describe_real_difference(own: bytes, new: bytes, clock_ms: int, depth: int =
             return _compare_drawings(_read_drawing(own), _read_drawing(new))
     except Exception:  # the libraries raise many kinds of errors for a damaged file, and none may stop the command
         return NOT_COMPARED
-    return NOT_COMPARED if b"\0" in own or b"\0" in new else _compare_texts(own, new, clock_ms)
+    if any(b"\0" in one or one.count(b"\n") > LINES_MAX for one in (own, new)):
+        return NOT_COMPARED
+    return _compare_texts(own, new, clock_ms)
 
 
 def _compare_parts(own: dict[str, bytes], new: dict[str, bytes], clock_ms: int, depth: int) -> str:
@@ -154,7 +158,9 @@ def _read_notebook(content: bytes) -> dict[str, bytes]:
     for number, cell in enumerate(json.loads(content)["cells"], 1):
         parts[f"the source of cell {number}"] = "".join(cell["source"]).encode()
         outputs = [output for output in cell.get("outputs", ()) if output.get("name") != "stderr"]
-        shown = [output.get("data") or {"text/plain": output.get("text", "")} for output in outputs]
+        shown = [
+            output.get("data") or {"text/plain": output.get("text") or output.get("ename", "")} for output in outputs
+        ]
         text = "".join("".join(data.get("text/plain", "")) for data in shown)
         parts[f"the output of cell {number}"] = re.sub(r" at 0x[0-9a-f]+", "", text).encode()
         for index, image in enumerate((data["image/png"] for data in shown if "image/png" in data), 1):
@@ -172,9 +178,11 @@ def _compare_images(own: bytes, new: bytes) -> str:
         return "yours has {} x {} pixels, and the result {} x {}".format(*images[0].size, *images[1].size)
     pixels = images[0].width * images[0].height
     for image in images:
-        # The conversion would drop further pages and deeper colours, and so hide differences.
+        # The conversion would drop further pages and bands, deeper colours and a map's coordinates.
         is_deep = image.mode in ("I", "F") or ";16" in str(image.tile)
-        if is_deep or getattr(image, "is_animated", False) or pixels > PIXELS_MAX:
+        tags = getattr(image, "tag_v2", {})
+        has_more = tags.get(_TIFF_BANDS, 1) > len(image.getbands()) or max(tags, default=0) >= _TIFF_EXTENSIONS
+        if is_deep or has_more or getattr(image, "is_animated", False) or pixels > PIXELS_MAX:
             return NOT_COMPARED
     bands = ImageChops.difference(*(image.convert("RGBA") for image in images)).split()
     changed = pixels - reduce(ImageChops.lighter, bands).histogram()[0]
@@ -223,6 +231,8 @@ def _compare_texts(own: bytes, new: bytes, clock_ms: int) -> str:
     today = re.compile(time.strftime("%Y-%m-%d|%b %e", day).encode())
     own_lines, new_lines = (one.replace(b"\r\n", b"\n").split(b"\n") for one in (own, new))
     for index, (before, after) in enumerate(zip(own_lines, new_lines, strict=False)):
+        if before == after:
+            continue
         lines = [_MOMENT.sub(b"", line) if today.search(after) else line for line in (before, after)]
         if differ_by_rounding(*lines):
             own_lines[index] = after

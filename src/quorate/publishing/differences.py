@@ -150,7 +150,7 @@ def differ_by_rounding(one: bytes, other: bytes) -> bool:
         return False
     for before, after in zip(old[1::2], new[1::2], strict=True):
         size = abs(float(before))
-        has_integers = before.lstrip(b"+-").isdigit() and after.lstrip(b"+-").isdigit()
+        has_integers = before.lstrip(b"+-").isdigit() or after.lstrip(b"+-").isdigit()
         is_close = abs(float(before) - float(after)) <= max(1e-13 * size, min(1e-6 * size, 1e-4)) < math.inf
         if before != after and (has_integers or not is_close):
             return False

@@ -26,6 +26,7 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.model.large_files import LargeFile, LocalFile
 from quorate.model.trap import RunStatus
+from quorate.publishing.project_record import hash_file
 from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.project_view import list_parents
 from quorate.publishing.step_results import StepInputs, StepRun
@@ -147,10 +148,7 @@ def _choose_folders(run: ProjectRun, step: StepRun, suspects: list[str]) -> list
     originals = {*run.view.tree.folders, *list_parents([*run.view.tree.files, *run.view.tree.folders])}
     idle = (step.result.used & originals) - active - list_parents(step.result.used) - run.view.named
     idle -= set(step.result.list_matches(idle))
-    # A folder that is only a part of the path of an input cannot have been such a sign.
-    noticed = {*step.result.examined, *step.result.list_matches(originals)} - needed
-    filled = (os.path.dirname(path) for path in suspects if not noticed.isdisjoint(list_parents([path])))
-    inner = [one for one in (*sorted(idle), *filled) if one not in needed]
+    inner = [one for one in (*sorted(idle), *map(os.path.dirname, suspects)) if one not in needed]
     tops = [min({one, *list_parents([one])} - needed, key=len) for one in inner]
     folders = [*dict.fromkeys(one for pair in zip(inner, tops, strict=True) for one in pair)]
     return [
@@ -260,6 +258,5 @@ def _has_gone_another_way(run: ProjectRun, step: StepRun, done: Execution) -> bo
 
 def _hash(content: bytes | LargeFile | LocalFile) -> bytes:
     if isinstance(content, LocalFile):
-        with open(content.source, "rb") as file:
-            return hashlib.file_digest(file, "sha256").digest()
+        return hash_file(content.source)
     return content.sha256 if isinstance(content, LargeFile) else hashlib.sha256(content).digest()

@@ -234,7 +234,8 @@ class ProjectBundleMaker(BundleMaker):
             if reproduced:
                 tree = run.view.tree
                 names = sorted(map(name_of, reproduced & tree.files.keys()))
-                self._progress("again", f"{some(names)} is a result, so it is computed and not read")
+                verdict = "are results, so they are" if names[1:] else "is a result, so it is"
+                self._progress("again", f"{some(names)} {verdict} computed and not read")
                 folders = (one for one in tree.folders if reproduced.isdisjoint([one, *list_parents([one])]))
                 run = self._repeat(project, run, tree.without(reproduced)._replace(folders=frozenset(folders)))
                 restricted = []

@@ -50,7 +50,9 @@ def draft_job(run: ProjectRun) -> Draft:
         usual,
         input=with_workspace(packed(usual.private, [task.stdin]), task.workspace, task.args),
         local_files=task.local_files,
-        origin=replace(usual.origin, sent=(*run.view.drafted, *tree.files, *tree.folders, *run.view.hidden)),
+        origin=replace(
+            usual.origin, sent=(*run.view.drafted, *tree.files, *tree.folders, *run.view.hidden), is_project=True
+        ),
     )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import re
 from collections.abc import Collection, Iterator
@@ -18,7 +17,15 @@ from quorate.publishing.decisions import read_decisions
 from quorate.publishing.derived_outputs import is_among
 from quorate.publishing.lock_file import FORMAT, ZONE_NAME, Entries, Result, parse_lock, read_lock, write_lock
 from quorate.publishing.progress import Progress
-from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, OwnFile, ProjectRecord, open_record
+from quorate.publishing.project_record import (
+    ARGUMENTS_BYTES,
+    STANDARD_INPUT,
+    OwnFile,
+    ProjectRecord,
+    hash_file,
+    open_record,
+)
+from quorate.publishing.project_view import list_parents
 from quorate.publishing.saved_command import SavedCommand, read_command
 from quorate.scripts.settings.host_settings import name_own_zone
 from quorate.scripts.tracked_files import ask_git
@@ -64,20 +71,22 @@ def _read_into(record: ProjectRecord) -> Entries:
             if not _is_in_project(name, top):
                 continue
             listed.result[name] = result
-            file = state.files.setdefault(name, OwnFile(result.step, b"", []))
+            file = state.files.setdefault(name, OwnFile(result.step, b"", [], is_only_listed=True))
             successors[file.step] = result.step
             file.step = result.step
             file.arguments = bytes.fromhex(result.arguments)
             if (sha256 := bytes.fromhex(result.sha256)) not in file.digests:
                 file.digests.insert(0, sha256)
                 record.claimed.add(name)
+    state.files = {name: file for name, file in state.files.items() if name in listed.result or not file.is_only_listed}
     record.follow_renamed_scripts(successors)
     _add_committed_contents(record, listed.result.keys())
     state.steps = listed.steps or state.steps
     if os.path.lexists(LOCK_FILE):
         record.packages = listed.packages
         state.time_zone = listed.time_zone
-    state.folders |= {name: step for name, step in listed.folder.items() if _holds_result(name, listed)}
+    parents = list_parents(listed.result)
+    state.folders |= {name: step for name, step in listed.folder.items() if name in parents}
     return listed
 
 
@@ -89,8 +98,8 @@ def _add_committed_contents(record: ProjectRecord, names: Collection[str]) -> No
     unknown = {}
     for name in names:
         if os.path.isfile(name) and not record.is_own_file(name):
-            with contextlib.suppress(OSError), open(name, "rb") as file:
-                unknown[name] = hashlib.file_digest(file, "sha256").hexdigest()
+            with contextlib.suppress(OSError):
+                unknown[name] = hash_file(name).hex()
     if not unknown:
         return
     pattern = "|".join(list(unknown.values())[:SOUGHT_DIGESTS_MAX])
@@ -127,7 +136,8 @@ def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
             entries.result[name] = Result(file.step, sha256.hex(), file.arguments[:ARGUMENTS_BYTES].hex())
         elif name in listed.result:
             entries.result[name] = listed.result[name]
-    entries.folder = {name: step for name, step in state.folders.items() if _holds_result(name, entries)}
+    parents = list_parents(entries.result)
+    entries.folder = {name: step for name, step in state.folders.items() if name in parents}
     return entries
 
 
@@ -176,7 +186,3 @@ def _find_top() -> Path:
 def _is_in_project(name: str, top: Path) -> bool:
     is_plain = name == os.path.relpath(name) and name not in (LOCK_FILE, SAVED_COMMAND_FILE)
     return is_plain and (not name.startswith("../") or Path(os.path.abspath(name)).is_relative_to(top))
-
-
-def _holds_result(folder: str, entries: Entries) -> bool:
-    return any(name.startswith(f"{folder}/") for name in entries.result)

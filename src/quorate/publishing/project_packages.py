@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Annotated, Any, NamedTuple, TypeVar
 
 import msgspec
@@ -15,6 +16,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.environments.conda.needs import CondaLock
 from quorate.environments.conda.requirement import R_BASE
+from quorate.environments.version_options import version_options
 from quorate.environments.wheels.summary import describe_python
 from quorate.environments.wheels.uv import minor_of, root_python
 from quorate.errors import Fix, NotAllowed, Options, UserError
@@ -144,9 +146,10 @@ def _has_saved_options(request: RunRequest) -> bool:
         return False
     options = request.versions
     path = saved.packages_from and os.path.abspath(saved.packages_from)
-    stated = (bool(saved.as_of), saved.nearest_versions, saved.python_version, saved.package, path)
+    as_of = options.as_of if saved.as_of == "commit" else version_options(saved.as_of, False, None, Path()).as_of
+    stated = (as_of, saved.nearest_versions, saved.python_version, saved.package, path)
     given = options.packages_from and os.path.abspath(options.packages_from)
-    return stated == (bool(options.as_of), options.nearest, options.python, tuple(options.packages), given)
+    return stated == (options.as_of, options.nearest, options.python, tuple(options.packages), given)
 
 
 def _complete(locked: _Locked, needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:

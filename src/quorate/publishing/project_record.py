@@ -64,6 +64,10 @@ class OwnFile(msgspec.Struct):
     stamp: tuple[int, ...] = ()
     output: str = ""
     is_derived: bool = False
+    stands_for: bytes = b""
+    """If the user's own run has written the file: the digest of the result from which it differs only in metadata."""
+    is_only_listed: bool = False
+    """Whether no run here has saved it. It then counts only for as long as the lock lists it."""
 
 
 class LastRun(msgspec.Struct):
@@ -324,6 +328,12 @@ def find_saved_command(request: RunRequest) -> SavedCommand | None:
         if saved and saved.program and tuple(request.then[: len(saved.then)]) == saved.then:
             return saved if os.path.abspath(saved.program) == os.path.abspath(request.program) else None
     return None
+
+
+def hash_file(name: str | Path) -> bytes:
+    """Return the SHA-256 of a file. Raises OSError."""
+    with open(name, "rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
 
 
 def is_gone(step: str) -> bool:

@@ -30,7 +30,7 @@ from quorate.publishing.decisions import read_decisions
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_lock import find_private_results
-from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord
+from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, hash_file
 from quorate.publishing.project_view import ProjectView, list_parents
 from quorate.publishing.saved_permissions import remember_links, require_link_permission
 from quorate.publishing.step_results import StepRun, match_patterns
@@ -81,6 +81,10 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
     private: set[str] = set()
     compared = compare_results(record, run.ran.elements[0], read)
 
+    equivalent = {name for name, difference in compared.items() if not difference} - read
+    for name, file in record.state.files.items():
+        if file.stands_for and name in paths and record.is_own_file(name):
+            equivalent.update([name] if file.stands_for == hash_content(contents[paths[name]]) else ())
     commands = {step.name: _digest_arguments(step) for step in run.steps}
     failed = {*map(name_of, run.steps[-1].outputs)} if run.steps[-1].result.done.exit_code else set()
     sought = {place.lstrip("/") for step in run.steps for place in list_recorded(step.result.done, "missing")}
@@ -93,7 +97,7 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
             return False
         file = record.state.files[name]
         has_same_arguments = file.arguments[:ARGUMENTS_BYTES] == commands.get(writers.get(path, file.step))
-        return name not in failed and (name not in sought or has_same_arguments)
+        return name not in failed and name not in equivalent and (name not in sought or has_same_arguments)
 
     def remember(planned: Sequence[SavedFile]) -> None:
         """This comes first, so that no interruption leaves a result that passes for the user's own file."""
@@ -101,8 +105,15 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
         for file in planned:
             name = os.path.relpath(file.place)
             path = file.path if file.path in contents else paths[file.path]
-            if file.how not in ("withheld", "equivalent") and name not in read:
-                record.add_own_file(name, writers[path], hash_content(contents[path]), commands[writers[path]])
+            if file.how != "withheld" and name not in read:
+                sha256 = hash_content(contents[path])
+                is_kept = (
+                    file.how == "equivalent"
+                )  # the user's file is an old result as soon as the step writes another
+                record.add_own_file(
+                    name, writers[path], hash_file(name) if is_kept else sha256, commands[writers[path]]
+                )
+                record.state.files[name].stands_for = sha256 if is_kept else b""
                 record.state.files[name].output = name_of(path)
                 new = (folder for folder in list_parents([name]) if not os.path.lexists(folder))
                 record.state.folders |= dict.fromkeys(new, writers[path])
@@ -118,7 +129,7 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
     list_tracked_folders = cache(lambda: set(map(os.path.dirname, list_tracked())))
     rules = OwnRules(
         is_own=is_own,
-        equivalent={name for name, difference in compared.items() if not difference} - read,
+        equivalent=equivalent,
         is_private=lambda place: os.path.relpath(place) in private,
         allow_link=partial(require_link_permission, ask=runner.ask),
     )
@@ -191,7 +202,8 @@ def review_old_results(record: ProjectRecord, run: ProjectRun, out: Path | None,
 def _find_writers(run: ProjectRun, out: Path | None, hidden: Collection[str]) -> dict[str, str]:
     """Return the step that writes each result, by the names under which it may be saved."""
     writers = {
-        os.path.relpath(Path(out or ".", name)): step.name
+        os.path.relpath(Path(folder, name)): step.name
+        for folder in {out or Path(), Path()}
         for step in run.steps
         for path in step.outputs
         for name in (name_of(path), re.sub(r"^\.(?=outside/)", "", path))
@@ -221,12 +233,14 @@ def _list_sources(run: ProjectRun) -> dict[str, list[str]]:
     for step in run.steps:
         result = step.result
         seen = {*result.read, *result.tested, *result.list_matches(result.visible)}
+        if step.folder:  # an element's folder has the name of its input
+            seen |= run.view.sources.keys() & step.task.args
         names = sources.setdefault(step.name, set())
         names.update(map(name_of, seen), [STANDARD_INPUT] if step.task.stdin else [])
         names.update(os.fspath(run.view.sources[path]) for path in seen if path in run.view.sources)
         for writer in {writers[path] for path in seen if path in writers}:
             names |= sources[writer]
-        writers |= dict.fromkeys(step.outputs, step.name)
+        writers |= dict.fromkeys((*step.outputs, *list_parents(step.outputs if step.folder else ())), step.name)
     return {step: sorted(names) for step, names in sources.items()}
 
 

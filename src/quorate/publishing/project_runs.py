@@ -155,7 +155,9 @@ class Project:
             request = dataclasses.replace(request, time_zone=zone)
             self.runner.progress("clock", f"the steps have the project's time zone {zone}; --env TZ=ZONE sets another")
         if not is_observed:
-            request = dataclasses.replace(request, recorded=find_recorded_inputs(self._request))
+            recorded = find_recorded_inputs(self._request)
+            old = set(filter(self.record.is_own_file, self.record.state.files)).difference(recorded)
+            request = dataclasses.replace(request, recorded=recorded, old_results=old)
         if array := self._choices.array:  # they are not `named`, because a pattern gives no consent to publish them
             request = dataclasses.replace(request, files=(*request.files, *array.inputs))
         draft = self._redraft(request, allowance.budget_micro if allowance else None)

@@ -94,6 +94,7 @@ def make_bundle(
     from quorate.publishing.making import require_script
     from quorate.publishing.project_bundles import ProjectBundleMaker
     from quorate.publishing.project_runs import ProjectChoices
+    from quorate.publishing.recipes import renew_saved_clock
 
     _require_type(str | os.PathLike, "a path", script=script, bundle=bundle)
     _require_type(bool, "True or False", nearest_versions=nearest_versions, skip_missing=skip_missing)
@@ -123,14 +124,14 @@ def make_bundle(
         "package": _list_names("packages", packages),
         "skip_missing": skip_missing,
     }
+    if new_clock:
+        renew_saved_clock()
     request, clock_ms = _make_recipe([os.fspath(script), *arguments], options, stdin, notes)
     withheld = _list_names("withhold", withhold)
     disclosed = _list_names("disclose", disclose)
     save_before_run(withheld, notes)
     maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions(withheld, disclosed)), notes)
-    made = maker.make(
-        request, ProjectChoices(None if new_clock else clock_ms, has_new_clock=new_clock, is_forced=force), folder
-    )
+    made = maker.make(request, ProjectChoices(clock_ms, has_new_clock=new_clock, is_forced=force), folder)
     return dataclasses.replace(made, notes=tuple(notes.lines))
 
 
@@ -139,13 +140,10 @@ def _make_recipe(
 ) -> tuple[RunRequest, int | None]:
     """Return the request for these arguments and the options of `quorate.toml`, and the clock that this file has."""
     from quorate.publishing import recipes
-    from quorate.publishing.saved_command import SavedCommand
-    from quorate.publishing.saved_permissions import list_permissions, require_permissions
     from quorate.texts.strict_parsers import ms_of
 
     typed = {name: value for name, value in options.items() if value != recipes.DEFAULTS[name]}
     command = recipes.add_typed_options(recipes.choose_named_command(words, typed, notes), typed)
-    require_permissions(command, list(list_permissions(SavedCommand(**typed))), ask=None)
     request = recipes.make_recipe(command, "project", is_own=True)
     request = dataclasses.replace(request, inputs=(stdin,), readers="", note=lambda line: notes("note", line))
     return request, ms_of(command.clock) if command.clock else None

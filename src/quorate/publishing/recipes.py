@@ -5,6 +5,7 @@ Typed options win, then `quorate.toml`, then the defaults. The file governs only
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Mapping, Sequence
@@ -14,18 +15,28 @@ from typing import Any, Literal
 import msgspec
 from msgspec.structs import replace
 
+from quorate.client.wall_clock import now_ms
 from quorate.environments.version_options import VersionOptions, version_options
 from quorate.errors import BadText, InvalidField, UserError
-from quorate.files.file_formatting import some
+from quorate.files.file_formatting import printable, quote_words, some
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.program import NATIVE
 from quorate.model.units import HOUR_MS, KIB, MIB
 from quorate.publishing.progress import Progress
-from quorate.publishing.saved_command import SavedCommand, mentions_private_files, read_command
+from quorate.publishing.saved_command import (
+    SavedCommand,
+    edit_command,
+    mentions_private_files,
+    read_command,
+    write_command,
+)
+from quorate.publishing.saved_permissions import list_missing, list_permissions
+from quorate.scripts.job_files import placed
 from quorate.scripts.named_limits import NamedLimits, require_amount, require_amounts, require_milliseconds
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.unsupported_programs import variables_for
+from quorate.texts.strict_parsers import moment_of
 
 DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(SavedCommand)}
 PROJECT_SEED = 0
@@ -136,11 +147,17 @@ def choose_named_command(words: Sequence[str], typed: Mapping[str, Any], progres
     except UserError as fault:
         if mentions_private_files():
             raise
-        progress("warning", ImportantNote(f"the options of {SAVED_COMMAND_FILE} are not used: {fault.message}"))
+        progress("note", ImportantNote(f"the options of {SAVED_COMMAND_FILE} are not used: {fault.message}"))
         saved = SavedCommand()
     names = list(_OF_PROJECT)
     if os.path.abspath(saved.program) == os.path.abspath(words[0]):
-        names = [name for name in DEFAULTS if name not in ("program", *_OF_SAVED_STEPS, *_OF_DELIVERY)]
+        options = [name for name in DEFAULTS if name not in ("program", *_OF_SAVED_STEPS, *_OF_DELIVERY)]
+        # Earlier releases ran this command without them, so they must not stop it.
+        if obstacle := _find_obstacle(SavedCommand(**{name: getattr(saved, name) for name in options}), typed):
+            said = f"only the seed and the clock of {SAVED_COMMAND_FILE} are used, because {obstacle}"
+            progress("note", ImportantNote(printable(f"{said}; quorate publish uses all its options")))
+        else:
+            names = options
     kept = {name: getattr(saved, name) for name in names}
     command = SavedCommand(program=words[0], arguments=tuple(words[1:]), **kept)
     joined = add_typed_options(command, typed)
@@ -148,6 +165,23 @@ def choose_named_command(words: Sequence[str], typed: Mapping[str, Any], progres
     if told := [name.replace("_", "-") for name in used if name not in typed]:
         progress("options", f"{some(told)} from {SAVED_COMMAND_FILE}")
     return command
+
+
+def _find_obstacle(saved: SavedCommand, typed: Mapping[str, Any]) -> str:
+    """Return why the saved options cannot be used without a question, or an empty text."""
+    if missing := list_missing(saved, list(list_permissions(SavedCommand(**typed)))):
+        return f"you have not allowed {quote_words(missing[0].words)}"
+    paths = [placed(name)[1] for name in (*saved.file, *saved.dir, *filter(None, [saved.packages_from]))]
+    absent = [str(path) for path in paths if not path.exists()]
+    absent += [name for name in saved.env if "=" not in name and name not in os.environ]
+    return f"{some(absent)} is missing" if absent else ""
+
+
+def renew_saved_clock() -> None:
+    """Set the clock of `quorate.toml` to the present time, if it has one."""
+    with contextlib.suppress(UserError):  # `choose_named_command` reports a damaged file
+        if (saved := read_command()) and saved.clock:
+            write_command(edit_command(replace(saved, clock=moment_of(now_ms() // 1000 * 1000))))
 
 
 def add_typed_options(command: SavedCommand, typed: Mapping[str, Any]) -> SavedCommand:

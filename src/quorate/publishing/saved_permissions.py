@@ -76,10 +76,15 @@ def list_permissions(command: SavedCommand) -> Iterator[Permission]:
             yield Permission((option, name), f"{effect} {_resolve(source)}", _resolve(source))
 
 
+def list_missing(command: SavedCommand, typed: Sequence[Permission]) -> list[Permission]:
+    """Return the permissions that the command needs, and that the user has neither typed nor given before."""
+    given = {one.locate() for one in typed}
+    return [one for one in list_permissions(command) if not (one.locate() in given or os.path.exists(one.locate()))]
+
+
 def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask: Callable[[str], bool] | None) -> None:
     """Ask once for the permissions that the user has neither typed nor given before. Raise NotAllowed without a yes."""
-    given = {one.locate() for one in typed}
-    missing = [one for one in list_permissions(command) if not (one.locate() in given or os.path.exists(one.locate()))]
+    missing = list_missing(command, typed)
     if not missing:
         return
     listed = ", ".join(f"{quote_words(one.words)} ({one.effect})" for one in missing)

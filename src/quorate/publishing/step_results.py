@@ -48,8 +48,6 @@ class StepResult(msgspec.Struct, frozen=True):
     listings: tuple[str, ...]
     sought: tuple[str, ...]
     failed: tuple[FailedCommand, ...]
-    examined: frozenset[str]
-    """The folders among `used` that the step has tested, entered or listed themselves."""
 
     def list_matches(self, paths: Collection[str]) -> list[str]:
         """Return those of the paths that appeared in a listing of the step."""
@@ -139,7 +137,6 @@ class StepInputs:
             listings=tuple(listings),
             sought=("**",) if is_cut else tuple(sought),
             failed=seen.failed if seen else (),
-            examined=frozenset((touched & self._visible) - self.tree.files.keys()),
         )
 
     def is_unchanged(self, earlier: StepResult) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
@@ -95,6 +95,8 @@ class RunRequest:
     note: Callable[[str], None] = lambda line: None
     recorded: Sequence[str] = ()
     """The files that an observed run of the same command has read. They are needed, whatever the text says."""
+    old_results: Collection[str] = ()
+    """The files that earlier project runs have saved. That a text names one is no reason to send it."""
     is_trial: bool = False
     """Whether it runs on this machine to predict a job, and therefore not with the seed and runtime of a bundle."""
     is_observed: bool = False

@@ -162,6 +162,13 @@ async def test_after_a_timeout_only_jobs_that_never_appear_are_submitted_again(q
     assert sum(words[0] == "sbatch" for words in queue.calls) == (1 if is_accepted else 2)
 
 
+async def test_endless_timeouts_stop_the_run(queue, monkeypatch):
+    monkeypatch.setattr(engine, "LATE_JOB_S", 0)
+    queue.lost_responses = [False] * (engine.TIMEOUTS_MAX + 1)
+    with pytest.raises(WorldError):
+        await queue.run(1)
+
+
 async def test_an_array_that_appears_late_is_not_submitted_again(queue, monkeypatch):
     queue.lost_responses = [True]
     listing = queue._list

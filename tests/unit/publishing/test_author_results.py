@@ -39,6 +39,11 @@ def tiff_of(*shades):
     return file.getvalue()
 
 
+def map_of(east):
+    Image.new("L", (2, 2)).save(file := io.BytesIO(), "TIFF", tiffinfo={33922: (0.0, 0.0, 0.0, east, 0.0, 0.0)})
+    return file.getvalue()
+
+
 def pdf_of(height="40.1234567", font="Arial", date="2020", level=9):
     stream = zlib.compress(f"0 0 m\n0 {height} l\nS".encode(), level)
     head = f"%PDF-1.4\n1 0 obj\n<< /BaseFont /ABCDEF+{font} /CreationDate (D:{date}) >>\nendobj\n2 0 obj\n"
@@ -97,6 +102,11 @@ DIFFERING = {
     "further line": ("a", "a\nb", "line 1 has"),
     "date of the data": ("2020-05-06 07:00", "2020-05-06 09:00", "1 number differs"),
     "number beside the time": ("2020-05-06: 5", "2024-03-01: 6", "differ"),
+    "column after the time": ("2020-05-06 07:08:09,0.91,500", "2024-03-01 12:00:00,0.12,7", "differ"),
+    "postal code": ("02134", "2134.0", "line 1 has"),
+    "label in a drawing": ("<svg><text>#1234567890</text></svg>", "<svg><text>#9999999999</text></svg>", "differ"),
+    "map elsewhere": (map_of(1.0), map_of(2.0), NOT_COMPARED),
+    "many lines": ("1.00000001\n" * 500_001, "1.0\n" * 500_001, NOT_COMPARED),
     "pixels": (image_of(), image_of(3), "3% of the pixels differ"),
     "size": (image_of(), image_of(size=(20, 10)), "yours has 10 x 10 pixels, and the result 20 x 10"),
     "deep colours": (image_of(mode="I;16", paper=300), image_of(mode="I;16", paper=400), NOT_COMPARED),

@@ -11,7 +11,7 @@ from tests.support.loopback_index import LoopbackIndex, loopback_index
 from tests.support.scripts import write
 
 from quorate.environments.conda.needs import CondaLock
-from quorate.environments.version_options import VersionOptions
+from quorate.environments.version_options import VersionOptions, version_options
 from quorate.errors import NotAllowed
 from quorate.files.user_notes import VersionNote
 from quorate.model.environment_lock import CondaPackage
@@ -51,10 +51,11 @@ def release(index, name, version):
     index.files[f"{name}-{version}-py3-none-any.whl"] = file.getvalue()
 
 
-def choose(said=None, **fields):
+def choose(said=None, modules=(), **fields):
     """Return the packages of a successful run."""
     request = RunRequest(program="fit.py", **fields)
     needs = JobNeeds(Path.cwd(), request.versions, (read_script(script_of(Path("fit.py")), (), print),))
+    needs = needs._replace(modules=modules)
     progress = (lambda label, line: None) if said is None else (lambda label, line: said.append(line))
     with open_project_record(progress) as record:
         packages = ProjectPackages(record, request, progress)
@@ -105,6 +106,21 @@ def test_an_option_for_one_run_leaves_the_lock_alone(index):
     release(index, "tern", 1)
     assert "tern" in choose(versions=VersionOptions(packages=("tern",))).versions
     assert LOCK.read_text() == before
+
+
+def test_a_date_for_one_run_leaves_the_lock_of_the_saved_date_alone(monkeypatch):
+    monkeypatch.setattr(project_packages, "lock_packages", lambda *_: LockedPackages(CondaLock().with_wheels(())))
+    write({"quorate.toml": 'program = "fit.py"\nas-of = "2024-01-01"'})
+    choose(versions=version_options("2024-01-01", False, None, Path()))
+    before = LOCK.read_text()
+    choose(versions=version_options("2020-07-01", False, None, Path()))
+    assert ("packages." in before, LOCK.read_text()) == (True, before)
+
+
+def test_a_module_that_only_a_run_finds_is_not_missing_from_the_locked_packages(index):
+    choose()
+    release(index, "six", 1)
+    assert "six" in choose(modules=("six",)).versions
 
 
 def test_a_private_package_is_not_named_and_the_others_keep_their_versions(index):

@@ -31,6 +31,7 @@ from quorate.client.local.places import Watch
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile
+from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.model.program import NATIVE
@@ -164,7 +165,11 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
     from quorate.cli.jobs.submission import reporting_cost, run_as_job
     from quorate.publishing import project_jobs
 
-    refuse_withheld([os.curdir], "away")
+    decisions = read_decisions()
+    if withheld := (*decisions.withheld, *decisions.private_outputs):  # any other file may derive from these
+        said = f"{SAVED_COMMAND_FILE} withholds {some(withheld)}, so the project cannot go to providers"
+        raise errors.PolicyRefused(said, field="away", fix="omit --away")
+    refuse_withheld([os.curdir, options.input or os.curdir], "away")  # a project above this one may withhold them
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
     def submit(run: ProjectRun) -> int:

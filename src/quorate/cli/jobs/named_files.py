@@ -30,10 +30,8 @@ def list_module_inputs(arguments: Sequence[str]) -> list[str]:
 def refuse_withheld(inputs: Iterable[str | os.PathLike[str]], option: str) -> None:
     """Raise PolicyRefused if the `option` would send a withheld file to providers."""
     if withheld := find_overlap(inputs, list_withheld()):
-        what = "a file of this project" if withheld == os.curdir else f"{withheld} or a file in it"
-        said = f"quorate.toml withholds {what}, so it cannot go to providers"
-        fix = "run the command on this machine" + ("" if withheld == os.curdir else ", or leave that file out")
-        raise PolicyRefused(said, field=option, fix=fix)
+        said = f"quorate.toml withholds {withheld} or a file in it, so it cannot go to providers"
+        raise PolicyRefused(said, field=option, fix="leave that file out, or run the command on this machine")
 
 
 def list_withheld() -> list[Path]:

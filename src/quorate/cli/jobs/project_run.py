@@ -98,6 +98,8 @@ def run_in_project(
 
     # Consent to publish has no use in a run without a bundle, so nobody is asked for it then.
     used = command if result_options.bundle else replace(command, disclose=result_options.disclose)
+    if options.away:  # the file may be a stranger's, and cannot consent for the user
+        used = replace(used, send_needed=options.send_needed)
     typed = list(saved_permissions.list_permissions(SavedCommand(program=command.program, **given)))
     if is_saved:
         saved_permissions.require_steps_inside(used)

@@ -114,6 +114,10 @@ def result(
         view = await job_named(client, job, privacy)
         if sealed:
             return await _print_sealed(view, output)
+        origin = client.origin_of(view.job)
+        if origin and origin.is_project and result_options.out is None:
+            said = "the job ran a project, whose later runs would take files from this command for inputs"
+            raise errors.InvalidField(said, field="out", fix="pass --out a directory outside the project")
         return await write_result(client, view, where, output)
 
     return with_sender(job, work)

@@ -39,6 +39,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     seed: str = ""
     seed_kind: SeedKind = "known"
     is_trial: bool = False
+    is_project: bool = False
     packages: Mapping[str, str] | None = None
     """The versions of the packages of a native script. None for any other program."""
     sites: tuple[bytes, ...] = ()

@@ -50,6 +50,8 @@ LATE_FILE_S = 90
 """A client of NFS may remember for a minute that a file was missing."""
 LATE_JOB_S = 90
 """A busy controller may still accept an array after sbatch has given up."""
+TIMEOUTS_MAX = 10
+"""After so many in a row the command stops. Repeating it takes over the jobs that Slurm has accepted."""
 WINDOW_S_MAX = 300
 """Other jobs come and go, so what a rejection has shown about the room in the queue holds no longer than this."""
 
@@ -82,6 +84,7 @@ class SlurmScripts(NativeScripts):
         """The queue has room for at most so many jobs of this run, until `_window_ends_at`."""
         self._window_ends_at = 0.0
         self._paused_until = 0.0
+        self._timeouts = 0
 
     async def close(self) -> None:
         """Stop waiting. The jobs go on, so that their work is not lost."""
@@ -145,10 +148,14 @@ class SlurmScripts(NativeScripts):
             try:
                 arrays[await self._submit(jobs)] = len(jobs)
                 queued += len(jobs)
+                self._timeouts = 0
             except LimitReached as fault:
                 await self._learn_limit(fault, len(jobs), queued)
                 count_max = len(jobs) // 2
             except NoResponse as fault:
+                self._timeouts += 1
+                if self._timeouts > TIMEOUTS_MAX:
+                    raise
                 self._cluster.progress("slurm", f"{fault.message}; looking for the jobs before submitting them again")
                 self._paused_until = time.monotonic() + LATE_JOB_S
                 for job in jobs:

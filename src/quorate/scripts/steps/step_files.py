@@ -64,12 +64,18 @@ def settle_files(
     if any(step.read or not step.script for step in steps):  # only a native job can start other programs
         needs += search.needs(steps)
     needs += search.needs_of_record()
+    if request.old_results:
+        needs = [need for need in needs if not _has_only(need, request.old_results)]
     request = with_needs(request, steps[0].name if len(steps) == 1 else "the job", needs, is_guess=True)
     folders = search.folders.union(*(script.expected_folders(request) for script in scripts))
     left_out = [name for script in scripts for name in script.sieve.left_out]
     named = {os.path.abspath(placed(each)[1]) for each in request.files} if left_out else set()
     sieve = Sieve(left_out=[name for name in left_out if os.path.abspath(name) not in named], folders=sorted(folders))
     return SettledFiles(request, sieve, [pattern for script in scripts for pattern in script.outside_writes()])
+
+
+def _has_only(need: Need, names: Collection[str]) -> bool:
+    return bool(need.files) and all(os.path.relpath(file.source) in names for file in need.files)
 
 
 def clean_started_scripts(
