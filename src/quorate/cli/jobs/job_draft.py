@@ -14,7 +14,6 @@ from typing import Any, Literal
 
 import msgspec
 
-from quorate.cli.jobs.buy_options import give_way_to_buy
 from quorate.cli.jobs.named_files import list_named_files
 from quorate.cli.jobs.run_summary import FewNotes
 from quorate.cli.options.bundle_options import RunResultOptions
@@ -51,6 +50,14 @@ from quorate.scripts.steps.unsupported_programs import variables_for
 from quorate.verify.methods import OWN, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")
+
+OPTION_OF_TERM = {
+    "price_micro": "price",
+    "answer_ms": "bid-seconds",
+    "jobs": "batch",
+    "from_ms": "from",
+    "until_ms": "until",
+}
 
 
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
@@ -395,3 +402,35 @@ def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Dra
     check_program(outline_of(draft.module, "program"), profile, "")
     program = msgspec.structs.replace(draft.program, profile=profile, entry=ENTRY_DEFAULT[profile])
     return dataclasses.replace(draft, program=program)
+
+
+def give_way_to_buy(builder: Builder, options: JobOptions) -> None:
+    if options.bid_seconds is not None and not 0.001 <= options.bid_seconds <= 3600:
+        limit = "0.001 to 3600 seconds"
+        raise InvalidField(
+            f"a bidding time of {options.bid_seconds:g} seconds is out of range",
+            field="bid-seconds",
+            limit=limit,
+            fix="choose a duration in this range",
+        )
+    try:
+        builder.buy(
+            options.buy or "now",
+            price_micro=options.price,
+            answer_ms=None if options.bid_seconds is None else round(options.bid_seconds * 1000),
+            jobs=options.batch,
+            from_ms=_ms(options.from_, "from"),
+            until_ms=_ms(options.until, "until"),
+            machines=options.machines,
+        )
+    except UserError as fault:
+        fault.field = OPTION_OF_TERM.get(fault.field, fault.field)
+        raise
+
+
+def _ms(text: str | None, option: str) -> int | None:
+    if text is None:
+        return None
+    from quorate.texts.strict_parsers import time_ms
+
+    return time_ms(text, option, InvalidField)
