@@ -14,7 +14,7 @@ import pytest
 from tests.support.mesh_fixtures import Process
 from tests.support.meshes import HUBS, HubMesh, node, started, until
 
-from quorate.adapters.transport import hubs, zenoh_session, zenoh_sockets
+from quorate.adapters.transport import hubs, zenoh_session
 from quorate.adapters.transport.hubs import HubRoutes, SpokeRoutes
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.zenoh import ZenohTransport
@@ -46,7 +46,7 @@ def session_of(transport: ZenohTransport) -> zenoh_session.Session:
 
 def cut_one_connection(session: zenoh_session.Session) -> None:
     link = session._session.info.links()[0]
-    zenoh_sockets.cut_links({(link.src, link.dst)})
+    zenoh_session.cut_links({(link.src, link.dst)})
 
 
 async def start_hub_and_spoke(mesh: HubMesh, opened: list[ZenohTransport]) -> None:
@@ -67,7 +67,7 @@ async def test_closing_a_link_does_not_wait_for_the_peer(tmp_path: Path, opened:
             if ("127.0.0.1", mesh.ports[HUBS[0]]) in (connection.getsockname(), connection.getpeername()):
                 found.append(struct.unpack("ii", connection.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, 8))[0])
 
-        zenoh_sockets.visit_sockets(read)
+        zenoh_session.visit_sockets(read)
         return found
 
     await until(lambda: read_lingering() == [0, 0])

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.support.meshes import HUBS, HubMesh, ZenohMesh, node, started, until
 
-from quorate.adapters.transport import second_copy
+from quorate.adapters.transport import mesh_base
 from quorate.adapters.transport.zenoh import ZenohTransport
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
@@ -32,5 +32,5 @@ async def test_both_copies_notice_each_other_until_one_stops(
     await until(lambda: original.has_second_copy() and copy.has_second_copy())
     assert not founder.has_second_copy()
     await copy.close()
-    monkeypatch.setattr(second_copy, "PROOF_VALID_S", 1.0)
+    monkeypatch.setattr(mesh_base, "PROOF_VALID_S", 1.0)
     await until(lambda: not original.has_second_copy())

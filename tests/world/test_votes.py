@@ -11,9 +11,8 @@ from tests.world.genesis import STAKE_MICRO, seat_keys
 from tests.world.test_validators import FOUR, private_job, seated, until
 from tests.world.world import World, play
 
-from quorate.adapters.consensus.cometbft.abci import AbciServer
+from quorate.adapters.consensus.cometbft.abci import _REQUEST, AbciServer
 from quorate.adapters.consensus.cometbft.files import EngineFiles
-from quorate.adapters.consensus.cometbft.protobuf import _REQUEST
 from quorate.crypto.digests import digest
 from quorate.crypto.threshold_coin import Holders, public_key
 from quorate.ledger.beacon import VotedBlock

@@ -7,8 +7,8 @@ import contextlib
 import struct
 from typing import TYPE_CHECKING
 
-from quorate.adapters.transport.handler_queue import HandlerQueue
 from quorate.adapters.transport.limits import check_message, check_node, check_range
+from quorate.adapters.transport.zenoh import HandlerQueue
 from quorate.errors import QuorateError, WorldError
 from quorate.model.discovery import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId

@@ -9,8 +9,8 @@ import msgspec
 import pytest
 from tests.support.repository import ROOT
 
+from quorate.adapters.consensus.cometbft.engine import Introduction, Introductions
 from quorate.adapters.consensus.cometbft.files import JOURNAL_FILES_KEPT, EngineFiles, ed25519_key_file, public_part
-from quorate.adapters.consensus.cometbft.peer_exchange import Introduction, Introductions
 from quorate.adapters.consensus.cometbft.process import PACKAGE, VERSIONS, EngineProcess, find_engine
 from quorate.adapters.consensus.cometbft.rpc import HeaderQuestion
 from quorate.errors import InvalidField, MissingEngine

@@ -3,7 +3,7 @@
     zenoh          the port; `reliable_stream` repeats what was lost, `paced_stream` limits what is under way, and
                    `blob_ranges` fetches blobs
     mesh_base      who is there (`reachability`) and who sent a frame: `direct_mesh`, or `hubs` and `relayed_frames`
-    zenoh_session  the library and its threads (`send_queue`); `session_options`, `key_names`, `zenoh_sockets`
+    zenoh_session  the library and its threads (`send_queue`); `session_options`, `key_names`
 
-`limits` and `handler_queue` hold what every transport needs. Importing this package imports no transport.
+`limits` holds what every transport needs. Importing this package imports no transport.
 """

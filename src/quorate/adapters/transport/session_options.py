@@ -122,7 +122,7 @@ def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str
 def peer_rules(keys: KeyNames, node: NodeId, members: frozenset[NodeId]) -> dict[str, object]:
     """A member may declare only its own inboxes and tokens, and put and reply only under its own name. Frames for a
     member leave only towards its certificate. The node's own certificate has the same rights, so that two copies of the
-    node notice each other (`second_copy.py`). Everything else is denied."""
+    node notice each other (`SecondCopyDetector`). Everything else is denied."""
     prefix, me = keys.prefix, node.hex()
     rules = [
         _rule("of-me", ["egress"], _OWNED, f"{prefix}/{me}/**"),

@@ -10,16 +10,17 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import logging
 import os
 import struct
 import time
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from typing import BinaryIO
 
 from quorate.adapters.transport.blob_ranges import Ranges
 from quorate.adapters.transport.direct_mesh import DirectRoutes
-from quorate.adapters.transport.handler_queue import HandlerQueue
 from quorate.adapters.transport.hubs import HubRoutes, SpokeRoutes
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.limits import MESSAGE_BYTES_MAX, check_message, check_range
@@ -40,6 +41,10 @@ HELD_BYTES_MAX = 8 * KEPT_BYTES_MAX
 _TICK_S = 0.2
 _ABSENT_TICKS_MAX = 15
 """A peer's first message may come before the peer counts as reachable. The answer waits this long for that."""
+
+_LOG = logging.getLogger(__name__)
+_TURN_MESSAGES = 64
+"""After this many messages, other tasks of the loop get a turn, even if the handler never waits."""
 
 
 class ZenohTransport:
@@ -300,3 +305,52 @@ def _open_wire_log(settings: MeshSettings) -> BinaryIO | None:
     if settings.wire_log_path is None:
         return None
     return open(os.open(settings.wire_log_path, os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o600), "wb", buffering=0)
+
+
+class HandlerQueue:
+    """Messages wait here for the handler, which takes them one at a time, in the order of their arrival.
+
+    If the handler fails, only that message is lost. The log names the class of the error, but not its text, which
+    could quote the message. Belongs to one event loop. A transport compares `waiting_bytes` with its limit.
+    """
+
+    def __init__(self, handler: Handler) -> None:
+        self._handler = handler
+        self._queue: deque[tuple[NodeId, bytes]] = deque()
+        self._wake = asyncio.Event()
+        self._task = asyncio.get_running_loop().create_task(self._run(), name="transport-inbox")
+        self.waiting_bytes = 0
+        self.failures = 0
+
+    def post(self, sender: NodeId, message: bytes) -> None:
+        self._queue.append((sender, message))
+        self.waiting_bytes += len(message)
+        self._wake.set()
+
+    async def close(self) -> None:
+        """Closes the inbox. Messages that were not handled yet are lost."""
+        self._queue.clear()
+        self.waiting_bytes = 0
+        self._task.cancel()
+        if self._task is not asyncio.current_task():  # a handler may close its own transport
+            await asyncio.gather(self._task, return_exceptions=True)
+
+    async def _run(self) -> None:
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            handled = 0
+            while self._queue:
+                sender, message = self._queue.popleft()
+                self.waiting_bytes -= len(message)
+                await self._handle(sender, message)
+                handled += 1
+                if handled % _TURN_MESSAGES == 0:
+                    await asyncio.sleep(0)
+
+    async def _handle(self, sender: NodeId, message: bytes) -> None:
+        try:
+            await self._handler(sender, message)
+        except Exception as fault:  # the boundary between the world and the node
+            self.failures += 1
+            _LOG.error("message handler failed: %s", type(fault).__name__)

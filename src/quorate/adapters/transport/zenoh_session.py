@@ -11,6 +11,8 @@ import atexit
 import contextlib
 import os
 import re
+import socket
+import struct
 import threading
 import time
 from collections import deque
@@ -25,7 +27,6 @@ from quorate.adapters.transport.key_names import Channel, KeyNames, node_named
 from quorate.adapters.transport.limits import INBOX_BYTES_MAX
 from quorate.adapters.transport.paced_stream import PIECE_BYTES
 from quorate.adapters.transport.send_queue import Lane
-from quorate.adapters.transport.zenoh_sockets import cut_links, disable_linger
 from quorate.crypto.wrapping import WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
 from quorate.errors import BadSeal, PortTaken, WorldError
 from quorate.model.discovery import REPLY_BYTES_MAX
@@ -58,6 +59,9 @@ _T = TypeVar("_T")
 # most. By default the pool has one thread, and the process would send to nobody meanwhile. Zenoh reads this once.
 os.environ.setdefault("ZENOH_RUNTIME", "(tx: (worker_threads: 8))")
 _CALLS_PER_TURN = 256
+
+_ZENOH_LINGER = struct.pack("ii", 1, 10)
+_NO_LINGER = struct.pack("ii", 0, 0)
 
 
 class Bridge:
@@ -461,3 +465,50 @@ def _await_threads() -> None:
     for thread in threading.enumerate():
         if thread.name == _ONCE:
             thread.join(max(0.0, deadline - time.monotonic()))
+
+
+# Reaches the TCP sockets of Zenoh, which it does not expose, through the descriptors of this process.
+
+
+def disable_linger() -> None:
+    """Let the kernel close the sockets of Zenoh in the background.
+
+    Zenoh sets SO_LINGER, and has no option against it. Closing the link to an unreachable peer then blocks one of its
+    two receiving threads for 10 s. A hub that loses many links at once would stop reading its healthy links too.
+    """
+
+    def disable(connection: socket.socket) -> None:
+        if connection.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, len(_ZENOH_LINGER)) == _ZENOH_LINGER:
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+
+    visit_sockets(disable)
+
+
+def cut_links(links: set[tuple[str, str]]) -> None:
+    """End each TCP connection for which `links` has the locators of both ends."""
+
+    def cut(connection: socket.socket) -> None:
+        if _read_locators(connection) in links:
+            # Zenoh may close it now, and its number be reused. A duplicate that is no socket raises, and stays open.
+            with socket.socket(fileno=os.dup(connection.fileno())) as own:
+                if _read_locators(own) in links:
+                    own.shutdown(socket.SHUT_RDWR)
+
+    visit_sockets(cut)
+
+
+def _read_locators(connection: socket.socket) -> tuple[str, ...]:
+    ends = [end for end in (connection.getsockname(), connection.getpeername()) if isinstance(end, tuple)]
+    return tuple(f"tls/[{host}]:{port}" if ":" in str(host) else f"tls/{host}:{port}" for host, port, *_ in ends)
+
+
+def visit_sockets(visit: Callable[[socket.socket], None]) -> None:
+    with contextlib.suppress(OSError):  # the process has no free descriptor
+        for name in os.listdir("/dev/fd"):
+            with contextlib.suppress(OSError):  # it is closed, or not a socket
+                # Do not duplicate it: closing the duplicate of a database file would release SQLite's locks.
+                borrowed = socket.socket(fileno=int(name))
+                try:
+                    visit(borrowed)
+                finally:
+                    borrowed.detach()

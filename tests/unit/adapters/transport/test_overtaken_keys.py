@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from tests.world.genesis import identity_of
 
-from quorate.adapters.transport import direct_seals, hubs, relayed_frames
+from quorate.adapters.transport import direct_mesh, hubs, relayed_frames
 from quorate.adapters.transport.hubs import SpokeRoutes
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.mesh_base import Above
@@ -21,7 +21,7 @@ class End:
         settings: Any = SimpleNamespace(identity=identity_of(name), network=bytes(32), listen="")
         self.node = settings.identity.node_id
         self.sent: list[bytes] = []
-        self.seals = direct_seals.DirectSeals(settings, run, lambda *given: self.sent.append(given[2]), lambda *_: None)
+        self.seals = direct_mesh.DirectSeals(settings, run, lambda *given: self.sent.append(given[2]), lambda *_: None)
 
     def ask(self, other: End) -> None:
         self.seals.want_key(other.node)
@@ -38,14 +38,14 @@ class End:
 
 def test_a_node_replaces_a_key_that_its_second_copy_has_overtaken(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = SimpleNamespace(monotonic=lambda: 0.0)
-    monkeypatch.setattr(direct_seals, "time", clock)
+    monkeypatch.setattr(direct_mesh, "time", clock)
     member, server, copy = End("p00", "a"), End("sequencer", "b"), End("sequencer", "c")
     server.ask(member)
     copy.ask(member)
     copy.greet(member)
     with pytest.raises(BadSeal, match="overtaken"):
         server.greet(member)
-    clock.monotonic = lambda: direct_seals.FRESH_KEY_S + 1
+    clock.monotonic = lambda: direct_mesh.FRESH_KEY_S + 1
     member.ask(server)
     assert server.greet(member) == member.greet(server) == b"hello"
 

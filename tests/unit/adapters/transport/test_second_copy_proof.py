@@ -7,9 +7,9 @@ from unittest.mock import Mock
 import pytest
 from tests.support.meshes import NETWORK_ID, identity
 
-from quorate.adapters.transport import second_copy
+from quorate.adapters.transport import mesh_base
+from quorate.adapters.transport.mesh_base import PROOF_VALID_S, SecondCopyDetector
 from quorate.adapters.transport.mesh_settings import MeshSettings
-from quorate.adapters.transport.second_copy import PROOF_VALID_S, SecondCopyDetector
 
 
 def start_process(run: str, number: int = 0) -> tuple[SecondCopyDetector, list[bytes]]:
@@ -22,7 +22,7 @@ def start_process(run: str, number: int = 0) -> tuple[SecondCopyDetector, list[b
 
 def test_a_response_proves_a_copy_once(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = Mock(return_value=0.0)
-    monkeypatch.setattr(second_copy, "time", Mock(monotonic=clock))
+    monkeypatch.setattr(mesh_base, "time", Mock(monotonic=clock))
     original, challenges = start_process("a")
     copy, responses = start_process("b")
     original.tick()

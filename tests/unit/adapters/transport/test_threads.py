@@ -9,8 +9,8 @@ from collections.abc import Callable
 import pytest
 from tests.support.meshes import until
 
-from quorate.adapters.transport.handler_queue import HandlerQueue
 from quorate.adapters.transport.send_queue import QUEUE_BYTES_MAX, STRAIGHT_BYTES_MAX, Lane
+from quorate.adapters.transport.zenoh import HandlerQueue
 from quorate.adapters.transport.zenoh_session import Bridge
 from quorate.model.units import NodeId
 
