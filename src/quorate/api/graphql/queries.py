@@ -8,7 +8,7 @@ they run in one thread, in which tenants take turns. A subscription is sent as s
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
@@ -18,11 +18,21 @@ from typing import Any, NamedTuple, TypeVar
 import msgspec
 from graphql import (
     DocumentNode,
+    ExecutableDefinitionNode,
     ExecutionResult,
+    FieldNode,
+    FragmentDefinitionNode,
+    FragmentSpreadNode,
     GraphQLError,
     GraphQLResolveInfo,
+    InlineFragmentNode,
+    Lexer,
+    SelectionSetNode,
+    Source,
+    TokenKind,
     build_schema,
     execute_sync,
+    parse,
     validate,
 )
 from starlette.responses import Response
@@ -30,19 +40,32 @@ from starlette.responses import Response
 from quorate.api.endpoints import Caller, Endpoint
 from quorate.api.endpoints.registry import Handlers
 from quorate.api.error_codes import Problem, problem_of
-from quorate.api.graphql.limits import LIMITS, beyond, parsed_query, require_within
 from quorate.api.graphql.schema import INPUT, schema_text
 from quorate.api.http_forms import JSON, PRIVATE, JobChanges, Parameters
 from quorate.api.parameters import read_parameters
 from quorate.api.products import ENDPOINTS
 from quorate.api.server_sent_events import EventStream
-from quorate.errors import InvalidField, QuorateError
+from quorate.errors import InvalidField, QuorateError, TooLarge
 from quorate.model.json_form import from_json, from_plain, to_plain
 
 SCHEMA = build_schema(schema_text())
 _BY_NAME = {endpoint.name: endpoint for endpoint in ENDPOINTS}
 
 T = TypeVar("T")
+
+LIMITS = {
+    "characters": 16_384,
+    "tokens": 1_000,
+    "depth": 24,
+    "aliases": 15,
+    "selections": 500,
+    "verbs": 10,
+    "cost": 100_000,
+}
+"""The usual query of tools for the schema fits. A fragment counts as a level, and its selections count each time that
+it is used. `cost` counts the fields of the answer."""
+_OPENS = (TokenKind.BRACE_L, TokenKind.BRACKET_L)
+_CLOSES = (TokenKind.BRACE_R, TokenKind.BRACKET_R)
 
 
 class GraphRequest(msgspec.Struct, frozen=True, rename="camel"):
@@ -183,3 +206,48 @@ def _refused(error: QuorateError | GraphQLError) -> Response:
 def _answered(body: bytes, status: int, outcomes: Sequence[Any]) -> Response:
     wait_s = max((one.retry_after_s for one in outcomes if isinstance(one, QuorateError)), default=0)
     return Response(body, status, PRIVATE | ({"Retry-After": str(wait_s)} if wait_s else {}), JSON)
+
+
+def beyond(limit: str) -> TooLarge:
+    fix = "request fewer fields, and put large values into `variables`"
+    return TooLarge(f"the GraphQL query exceeds the limit {limit!r}", field=limit, limit=str(LIMITS[limit]), fix=fix)
+
+
+def require_within(limit: str, amount: int) -> None:
+    if amount > LIMITS[limit]:
+        raise beyond(limit)
+
+
+def parsed_query(text: str) -> DocumentNode:
+    """Parse a query within limits. They come before validation, whose time grows with the square of the fields.
+
+    Raises TooLarge or GraphQLError.
+    """
+    require_within("characters", len(text))
+    lexer = Lexer(Source(text))
+    tokens = 0
+    depth = 0
+    while (kind := lexer.advance().kind) is not TokenKind.EOF:
+        tokens, depth = tokens + 1, depth + (kind in _OPENS) - (kind in _CLOSES)
+        require_within("tokens", tokens)
+        require_within("depth", depth)
+    document, counts = parse(text), Counter[str]()
+    parts = [part for part in document.definitions if isinstance(part, ExecutableDefinitionNode)]
+    fragments = {part.name.value: part.selection_set for part in parts if isinstance(part, FragmentDefinitionNode)}
+    for part in parts:
+        # A fragment that nobody uses is validated too.
+        _count(part.selection_set, 1, fragments, Counter() if isinstance(part, FragmentDefinitionNode) else counts)
+    return document
+
+
+def _count(
+    chosen: SelectionSetNode | None, depth: int, fragments: dict[str, SelectionSetNode], counts: Counter[str]
+) -> None:
+    for one in chosen.selections if chosen else ():
+        counts.update(selections=1, aliases=isinstance(one, FieldNode) and one.alias is not None)
+        for limit, amount in (("depth", depth), *counts.items()):
+            require_within(limit, amount)
+        if isinstance(one, FragmentSpreadNode):
+            _count(fragments.get(one.name.value), depth + 1, fragments, counts)
+        elif isinstance(one, (FieldNode, InlineFragmentNode)):
+            _count(one.selection_set, depth + 1, fragments, counts)
