@@ -15,7 +15,7 @@ import pytest
 from tests.support.feature_table import FeatureRow, load_rows, parse_rows, read_table
 from tests.support.repository import ROOT
 
-from quorate.cli.doctor.status import FeatureState, load_features
+from quorate.cli.doctor.command import FeatureState, load_features
 
 ROWS_BY_FAMILY = {"A": 91, "B": 44, "C": 96, "D": 50, "E": 74, "F": 21}
 FEATURES = load_rows()

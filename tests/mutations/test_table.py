@@ -10,7 +10,7 @@ from tests.mutations.__main__ import MEAN_CPU_S_MAX, MUTATIONS, USUAL_CPU_S, Cop
 from tests.support.feature_table import load_rows
 from tests.support.repository import ROOT
 
-from quorate.cli.doctor.status import FeatureState
+from quorate.cli.doctor.command import FeatureState
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ import tomllib
 import msgspec
 from tests.support.repository import ROOT
 
-from quorate.cli.doctor.status import Feature, FeatureState
+from quorate.cli.doctor.command import Feature, FeatureState
 
 
 class FeatureRow(Feature, frozen=True, kw_only=True):

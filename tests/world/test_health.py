@@ -13,7 +13,7 @@ from tests.world.world import World, play
 
 from quorate.api.endpoints import OWNER, operations
 from quorate.api.error_codes import exit_code
-from quorate.cli.machines.member_offers import summarize_offer
+from quorate.cli.machines.admission import summarize_offer
 from quorate.dashboard.pages import network
 from quorate.errors import NotServing
 from quorate.node.deployment.control import trouble_of

@@ -13,7 +13,7 @@ from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
 from quorate.cli.doctor import command as doctor
-from quorate.cli.doctor.status import load_features
+from quorate.cli.doctor.command import load_features
 from quorate.cli.example_files import example
 from quorate.cli.jobs import explain_output
 from quorate.cli.machines.localnet import endings

@@ -8,15 +8,17 @@ import platform
 import sys
 import time
 from collections import Counter
+from enum import StrEnum
+from importlib.resources import files
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
+import msgspec
 from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
 from quorate.cli.doctor.installed_files import NO_FILES, FilesOptions, check_files
-from quorate.cli.doctor.status import load_features
 from quorate.cli.jobs.explain_output import print_tiers
 from quorate.cli.machines.localnet import endings, plain_process
 from quorate.cli.options.global_options import PLAIN, OutputOptions
@@ -476,3 +478,40 @@ def _lacking(found: dict[str, Any]) -> errors.UnsupportedMachine | None:
         field="doctor",
         fix="use Linux 5.13 or newer on x86-64 or aarch64; you can still submit jobs from here",
     )
+
+
+class FeatureState(StrEnum):
+    """How much of a feature works."""
+
+    WORKS = "works"
+    PARTIAL = "partial"
+    ABSENT = "absent"
+
+
+class FeatureKind(StrEnum):
+    """How real a feature can be without special hardware."""
+
+    REAL = "real"
+    SMALL = "small"
+    CHECKED = "checked"
+    SIMULATED = "simulated"
+    REFUSED = "refused"
+    DOCUMENT = "document"
+
+
+class Feature(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One feature. `note` explains why it is absent or partial."""
+
+    id: str
+    feature: str
+    state: FeatureState
+    kind: FeatureKind
+    note: str
+
+
+def load_features() -> tuple[Feature, ...]:
+    """Return the features of the installed package, in the order of their ids.
+
+    `make docs` generates `features.json` from `tests/features.toml`, which also names the tests of each feature.
+    """
+    return msgspec.json.decode(files(__package__).joinpath("features.json").read_bytes(), type=tuple[Feature, ...])

@@ -4,21 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import shlex
-from typing import Literal
+from collections.abc import Iterable
+from typing import Literal, NamedTuple
 
 import msgspec
 from cyclopts import App
 
 from quorate import errors
-from quorate.api.endpoints import admission, governance
+from quorate.api.endpoints import admission, governance, monitoring
 from quorate.cli.machines.governors import warn_without_desk
-from quorate.cli.machines.member_offers import (
-    OFFER_TITLES,
-    OfferSummary,
-    fetch_offers,
-    format_offer_cells,
-    note_problems,
-)
 from quorate.cli.machines.network_upgrade import asked_releases, release_cells, say_protocol
 from quorate.cli.machines.operator_removal import remove_operator
 from quorate.cli.machines.voting_note import assess_voting_here, note_voting, request_voting
@@ -27,6 +21,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
+from quorate.execute.runtimes.published import published
 from quorate.model.admission_views import (
     EACH_MACHINE,
     USUAL_MINUTES,
@@ -37,6 +32,10 @@ from quorate.model.admission_views import (
     RemovalOrder,
     name_separate_operators,
 )
+from quorate.model.monitoring_views import ProviderView
+from quorate.model.node_problems import describe_problem_code
+from quorate.model.program import CONTAINER, NATIVE
+from quorate.model.units import MIB
 from quorate.model.unreachable_advice import NAT_ADVICE
 from quorate.model.upgrade_views import MemberRelease
 from quorate.model.voting_capacity import OPERATORS_MIN
@@ -60,6 +59,8 @@ remove_app = App(
         "quorate network remove acme-7\nquorate network remove --operator acme", errors.NotAMember, *REFUSALS
     ),
 )
+
+OFFER_TITLES = ("runtimes", "memory", "slots")
 
 
 @invite_app.default
@@ -288,3 +289,51 @@ def _note_what_stays(removed: str, views: list[MemberView]) -> None:
     if gone.operator and (names := [one.name for one in present if one.operator == gone.operator]):
         some = ", ".join(names[:8]) + (", ..." if names[8:] else "")
         render.note(f"{gone.operator} still has {some}; its providers get and read jobs until you remove them")
+
+
+class OfferSummary(NamedTuple):
+    """A provider's valid offer. `memory_bytes` is for one program, and None if the node is too old to report it."""
+
+    runtimes: tuple[str, ...]
+    memory_bytes: int | None
+    slots: int
+
+
+def fetch_offers() -> dict[str, OfferSummary] | None:
+    """Return the valid offers by member id, or None if the node does not follow offers or the caller may not read
+    them."""
+    try:
+        providers = foreground.ask(monitoring.providers, None).providers
+    except errors.UserError:
+        return None
+    return {one.node: summarize_offer(one) for one in providers if one.is_listed or one.state == "ready"}
+
+
+def summarize_offer(provider: ProviderView) -> OfferSummary:
+    """Return the offer of `provider`, with its runtimes under the names that `quorate runtime add` uses."""
+    kinds = {word.partition(":")[0] for word in provider.capabilities}
+    names = [kind for kind in (NATIVE, CONTAINER) if kind in kinds]
+    for known in published():
+        if any(variant.capability in provider.capabilities for variant in known.variants):
+            names.append(known.name)
+    return OfferSummary(tuple(names), provider.memory_bytes, provider.slots)
+
+
+def format_offer_cells(offer: OfferSummary | None) -> tuple[str, str, str]:
+    """Return the table cells under `OFFER_TITLES`."""
+    if offer is None:
+        return "-", "-", "-"
+    memory = "?" if offer.memory_bytes is None else f"{offer.memory_bytes // MIB:,} MiB"
+    return ",".join(offer.runtimes) or "none", memory, str(offer.slots)
+
+
+def note_problems(members: Iterable[MemberRelease]) -> None:
+    """Print one line for each problem that some of `members` report. The table already shows who is drained."""
+    names: dict[str, list[str]] = {}
+    for member in members:
+        for code in member.problems:
+            names.setdefault(code, []).append(member.name)
+    names.pop("not_serving", None)
+    for code, affected in names.items():
+        summary = describe_problem_code(code).summary
+        render.note_field("problem", f"{', '.join(affected)}: {summary}; quorate node status there shows the fix")
