@@ -18,7 +18,7 @@ from tests.support.older_release import FIFTH, has_commit, python_of
 from tests.support.sites import homes
 
 from quorate.client.draft import Draft
-from quorate.client.drafting import checked_images
+from quorate.client.drafting import containers
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.execute.containers.task import INLINE_BYTES_MAX
 from quorate.model.dataset import CHUNK_BYTES
@@ -45,7 +45,7 @@ def net() -> Iterator[Network]:
 @pytest.fixture(autouse=True)
 def _large_images(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     require_containers()
-    monkeypatch.setattr(checked_images, "INLINE_BYTES_MAX", 0)  # commands in other processes keep the real limit
+    monkeypatch.setattr(containers, "INLINE_BYTES_MAX", 0)  # commands in other processes keep the real limit
     monkeypatch.chdir(tmp_path)
 
 

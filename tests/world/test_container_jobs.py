@@ -14,7 +14,7 @@ from quorate.cli.jobs.explain_output import refusal
 from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
-from quorate.client.drafting import checked_images
+from quorate.client.drafting import containers
 from quorate.client.drafting.containers import container_start
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
@@ -157,10 +157,10 @@ def test_an_entry_point_starts_in_the_working_folder() -> None:
 
 def test_an_image_is_checked_again_only_if_it_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:
     checks: list[object] = []
-    check = checked_images._check
-    monkeypatch.setattr(checked_images, "_check", lambda stream: checks.append(stream) or check(stream))
+    check = containers._check
+    monkeypatch.setattr(containers, "_check", lambda stream: checks.append(stream) or check(stream))
     first = drafted("tool")
-    checked_images._loaded.clear()  # as in a new process
+    containers._loaded.clear()  # as in a new process
     assert drafted("tool").program == first.program
     assert len(checks) == 1
     before = os.stat("tool.tar")
@@ -173,7 +173,7 @@ def test_an_image_is_checked_again_only_if_it_has_changed(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("limit", ["INLINE_BYTES_MAX", "INLINE_UNPACKED_BYTES_MAX", "INLINE_ENTRIES_MAX"])
 def test_an_image_that_older_providers_refuse_stays_on_the_disk(limit: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(checked_images, limit, 0)
+    monkeypatch.setattr(containers, limit, 0)
     draft = builder_of(RunRequest(program="tool.tar", container=True, public=True)).build()
     assert [file.source for file in draft.local_files] == [os.path.abspath("tool.tar")]
     assert [is_revised(variant.program) for variant in draft.variants] == [True]

@@ -17,7 +17,7 @@ from tests.world.world import CLOCKS_MS, LIMITS, World, play
 from quorate import Job, errors
 from quorate.client.draft import Draft
 from quorate.client.keys import sealing
-from quorate.client.submission import program_sealer
+from quorate.client.submission import submitter
 from quorate.crypto.digests import blob_digest
 from quorate.jobs import admission
 from quorate.model.codec import decode
@@ -78,7 +78,7 @@ def test_only_a_public_job_shows_its_program(public: bool) -> None:
 
 def test_a_program_has_one_ciphertext_for_each_requester(monkeypatch: pytest.MonkeyPatch) -> None:
     calls = []
-    monkeypatch.setattr(program_sealer, "seal_module", lambda *given: calls.append(1) or seal_module(*given))
+    monkeypatch.setattr(submitter, "seal_module", lambda *given: calls.append(1) or seal_module(*given))
 
     async def story(world: World) -> None:
         first, second, other = [await run(world, draft(), place) for place in (0, 0, 1)]

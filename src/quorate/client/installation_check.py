@@ -4,14 +4,17 @@ is run."""
 from __future__ import annotations
 
 import hashlib
+import marshal
 import os
 import re
 import stat
+import warnings
 from collections.abc import Iterator, Mapping
+from importlib.util import MAGIC_NUMBER
 from pathlib import Path, PurePosixPath
+from types import CodeType
 from typing import Literal, NamedTuple
 
-from quorate.client.pyc_check import is_compiled_from
 from quorate.errors import InvalidField
 
 _OF_THE_INSTALLER = ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json", "uv_cache.json")
@@ -43,6 +46,10 @@ _COMMAND_LINES = frozenset(
 """No wheel holds the command `quorate`. Installers make it of these lines, each in its own way."""
 _SMALL_BYTES_MAX = 8192
 _SOURCE_BYTES_MAX = 64 << 20
+
+_HEAD_BYTES = 16
+_WITHOUT_REFERENCES = 2
+"""Later forms of marshal depend on who else holds an object, so equal code may give other bytes."""
 
 
 class FileDifference(NamedTuple):
@@ -152,3 +159,32 @@ def _is_plain(file: Path) -> bool:
 def _start_of(file: Path, bytes_max: int) -> bytes:
     with file.open("rb") as opened:
         return opened.read(min(bytes_max, file.stat().st_size))
+
+
+def is_compiled_from(cached: bytes, source: bytes, optimize: int) -> bool:
+    """Return whether a .pyc file holds what its source compiles to. Python itself trusts the date or the digest in
+    its head.
+
+    It is False also for the cache of another version of Python. The code is read, and never run.
+    """
+    if not cached.startswith(MAGIC_NUMBER):
+        return False
+    try:
+        found = marshal.loads(cached[_HEAD_BYTES:])
+        if not isinstance(found, CodeType):
+            return False
+        with warnings.catch_warnings(action="ignore"):
+            due = compile(source, found.co_filename, "exec", dont_inherit=True, optimize=optimize)
+        return _form(found) == _form(due)
+    except (EOFError, ValueError, TypeError, SyntaxError, MemoryError, RecursionError, SystemError):
+        return False
+
+
+def _form(code: CodeType) -> tuple[bytes, list[bytes]]:
+    return marshal.dumps(code, _WITHOUT_REFERENCES), _instructions(code)
+
+
+def _instructions(code: CodeType) -> list[bytes]:
+    """As they run. `co_code` and marshal hide specialised instructions and their caches, which a file can bring."""
+    inner = (each for constant in code.co_consts if isinstance(constant, CodeType) for each in _instructions(constant))
+    return [code._co_code_adaptive, *inner]  # type: ignore[attr-defined]

@@ -18,8 +18,8 @@ from tests.support.job_town import Town
 from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
+from quorate.client.installation_check import is_compiled_from
 from quorate.client.proofs.endorsements import new_issuer
-from quorate.client.pyc_check import is_compiled_from
 from quorate.errors import BadText
 from quorate.model.grant import did_of
 from quorate.node.build_manifest import LIST_NAME, own_build

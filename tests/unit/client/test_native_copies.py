@@ -9,8 +9,7 @@ from tests.unit.dashboard.test_job_copies import as_sent
 
 from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.teams.copied_packages import keep_carried_packages
-from quorate.client.teams.job_copies import CopyChanges, OriginalJob, copy_of
+from quorate.client.teams.job_copies import CopyChanges, OriginalJob, copy_of, keep_carried_packages
 from quorate.errors import InvalidField, MissingPackage
 from quorate.execute.native import host_requirements
 from quorate.model.environment_lock import CondaPackage, EnvironmentLock

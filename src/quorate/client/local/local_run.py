@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import replace
 from functools import partial
+from itertools import accumulate
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
@@ -19,18 +21,20 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
 from quorate.client.keys.sealing import Parties, quoted_core
-from quorate.client.local.local_data import with_local_data
 from quorate.client.local.local_result_folder import LocalResultFolder, PrivateFolder
 from quorate.client.local.machine_limits import count_slots, find_engine_caps, with_machine_limits
 from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
 from quorate.client.wall_clock import now_ms
+from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import (
     AboveCap,
     InvalidField,
     JobFailed,
     RunTimeout,
+    TooLarge,
+    UnreadableFile,
     UnsupportedMachine,
     UserError,
     WorldError,
@@ -43,6 +47,7 @@ from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.native import host_requirements
 from quorate.execute.native.engine import NativeScripts
+from quorate.execute.native.local_files import require_unchanged
 from quorate.execute.native.package_builds import BuildProgress, list_recipes
 from quorate.execute.native.program import lock_of
 from quorate.execute.native.step_chain import find_array
@@ -51,7 +56,9 @@ from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, choose_own_backend
 from quorate.files.user_notes import ProgressNote
+from quorate.model.dataset import BLOCK_BYTES, DATA_BYTES_MAX, DataFile, DataSet, chunk_count
 from quorate.model.job import JobCore
+from quorate.model.large_files import LocalFile
 from quorate.model.network import LIMITS_MAX
 from quorate.model.program import NATIVE
 from quorate.model.source_lock import SourceLock
@@ -466,3 +473,51 @@ def describe_execution(
     if not (keeps_folder or isinstance(elements[0].files, ResultFiles)):
         ran.close()
     return ran
+
+
+# Presents local files as a data set, for a program in WebAssembly that runs on this machine.
+
+
+def with_local_data(guest: Guest, files: Sequence[LocalFile]) -> Guest:
+    """Return the guest with one more data set, whose blocks are read from `files`. Nothing is sealed, so its key and
+    its digests are zeros. Raises TooLarge."""
+    starts = [0, *accumulate(file.size_bytes for file in files)]
+    if starts[-1] > DATA_BYTES_MAX:
+        raise TooLarge(
+            f"the data files have {starts[-1]:,} bytes, which is too large for a data set",
+            field="data",
+            limit=f"{DATA_BYTES_MAX:,} bytes",
+            fix="pass fewer files",
+        )
+    added = DataSet(
+        key=bytes(KEY_BYTES),
+        files=tuple(DataFile(file.path, file.size_bytes) for file in files),
+        chunks=(Digest(bytes(DIGEST_BYTES)),) * chunk_count(starts[-1]),
+    )
+
+    async def read_block(place: int, number: int) -> bytes:
+        if guest.blocks and place < len(guest.workspace.data):
+            return await guest.blocks(place, number)
+        return await asyncio.to_thread(_read_block, files, starts, number)
+
+    workspace = msgspec.structs.replace(guest.workspace, data=(*guest.workspace.data, added))
+    return guest._replace(workspace=workspace, blocks=read_block)
+
+
+def _read_block(files: Sequence[LocalFile], starts: Sequence[int], number: int) -> bytes:
+    position = number * BLOCK_BYTES
+    end = min(starts[-1], (number + 1) * BLOCK_BYTES)
+    parts = []
+    while position < end:
+        index = bisect_right(starts, position) - 1
+        size_bytes = min(end, starts[index + 1]) - position
+        try:
+            with open(files[index].source, "rb") as stream:
+                stream.seek(position - starts[index])
+                parts.append(stream.read(size_bytes))
+        except OSError as fault:
+            said = f"{files[index].source}: {fault.strerror}"
+            raise UnreadableFile(said, field="data", fix="make the file readable") from None
+        require_unchanged([files[index]])
+        position += size_bytes
+    return b"".join(parts)

@@ -9,15 +9,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
+import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
-from cachetools import FIFOCache
+from cachetools import FIFOCache, LRUCache
 
 from quorate.api import endpoints
 from quorate.api.endpoints import JobName, NamedBlob, access, overview
@@ -30,16 +31,16 @@ from quorate.client.draw_verifier import Drawn, DrawVerifier
 from quorate.client.job_hook import JobHook
 from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
-from quorate.client.keys.sealing import Parties, quoted_core, seal, wraps_of
+from quorate.client.keys.sealing import Parties, SealedModule, quoted_core, seal, wraps_of
 from quorate.client.models.split_files import OwnSplits
 from quorate.client.response_checks import error_without_result, status_of
 from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set
 from quorate.client.submission.placement import Placer
-from quorate.client.submission.program_sealer import ProgramSealer
 from quorate.client.submission.spot_checks import is_drawn
 from quorate.client.user_warnings import print_warning
-from quorate.crypto.digests import KEY_BYTES
+from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.crypto.sealing import sealed_bytes
+from quorate.crypto.vault import Vault
 from quorate.errors import (
     CohortTooLarge,
     ContradictoryOptions,
@@ -56,9 +57,11 @@ from quorate.execute.kinds import is_revised
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
 from quorate.model.minimum_protocol import protocol_of
+from quorate.model.protocols import rules_among
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
 from quorate.model.views import Ids, JobView, Quote
+from quorate.privacy.sealed_programs import count_sealable, seal_module
 from quorate.privacy.tier import JobKeys, SealedJob, Tier
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
@@ -81,6 +84,8 @@ THERE_NS = 24 * 3_600 * 10**9
 CLAIM_S = 60.0
 CLAIM_AGAIN_S = 0.02
 MATCH_POLL_S = 0.1
+
+MODULES_MAX = 256
 
 
 class Submitter:
@@ -684,3 +689,59 @@ def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:
             size = len(draft.input)
     if start < len(drafts):
         yield drafts[start:]
+
+
+class ProgramSealer:
+    """Decides whether the program of a draft is sealed, and encrypts it only once for many jobs.
+
+    Seals the programs of one requester, on a network that was founded with `first_protocol`.
+    """
+
+    def __init__(self, parties: Parties, api: ApiClient, first_protocol: int) -> None:
+        self._parties = parties
+        self._api = api
+        self._is_supported = rules_among([first_protocol]).seals_programs
+        self._known: LRUCache[bytes, SealedModule] = LRUCache(MODULES_MAX)
+        self._lock = threading.Lock()
+
+    async def check_protocol(self, drafts: Sequence[Draft]) -> None:
+        """Ask whether an older network has been upgraded, if that matters for one of the drafts."""
+        if self._is_supported or not any(map(_count_sealable, drafts)):
+            return
+        # The answer is never taken back, so a job seals whatever its quote has promised.
+        if rules_among([(await self._api.ask(overview.node_state, None)).protocol]).seals_programs:
+            self._is_supported = True
+
+    def count(self, draft: Draft) -> int:
+        """Return how many modules of the draft are sealed. Call `check_protocol` first."""
+        return _count_sealable(draft) if self._is_supported else 0
+
+    def seal(
+        self, draft: Draft, vault: Vault | None, uploaded: Container[Digest], uploads: dict[Digest, bytes]
+    ) -> list[SealedModule]:
+        """Return the draft's sealed modules. Add all its modules that are not `uploaded` to `uploads`, as they are
+        sent."""
+        modules = list(draft.modules.items())
+        plain = len(modules) - self.count(draft)
+        uploads.update((name, code) for name, code in modules[:plain] if name not in uploaded)
+        sealed = []
+        for name, code in modules[plain:]:
+            assert vault is not None
+            with self._lock:
+                known = self._known.get(self._derive_key(vault, name))
+                if known is None or not (known.blob in uploaded or known.blob in uploads):
+                    # The code is hashed again: a draft with a wrong digest must not make one key seal two modules.
+                    key = self._derive_key(vault, blob_digest(code))
+                    ciphertext = seal_module(key, code)
+                    known = self._known[key] = SealedModule(blob_digest(ciphertext), key)
+                    uploads[known.blob] = ciphertext
+            sealed.append(known)
+        return sealed
+
+    def _derive_key(self, vault: Vault, module: Digest) -> bytes:
+        return vault.module_key(self._parties.network, self._parties.requester, module)
+
+
+def _count_sealable(draft: Draft) -> int:
+    """A draft without a module names one that the node has already, in plaintext."""
+    return count_sealable(draft.program, draft.output_media, draft.tier) if draft.module else 0
