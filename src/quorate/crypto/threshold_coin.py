@@ -19,9 +19,11 @@ from typing import NamedTuple
 
 from quorate.crypto import ristretto
 from quorate.crypto.digests import digest
-from quorate.crypto.dleq import GENERATOR, PROOF_BYTES, check_logs, prove_logs
-from quorate.crypto.ristretto import ORDER, POINT_BYTES, Point, Scalar, scalar, scalar_add, scalar_times
+from quorate.crypto.ristretto import ORDER, POINT_BYTES, SCALAR_BYTES, Point, Scalar, scalar, scalar_add, scalar_times
 from quorate.errors import BadSignature
+
+GENERATOR = bytes.fromhex("e2f2ae0a6abc4e71a884a961c500515f58e30b6aa582dd8db6a65945e08d2d76")
+PROOF_BYTES = 2 * SCALAR_BYTES
 
 _PROVED_BYTES = POINT_BYTES + PROOF_BYTES
 _DEALING_PROOFS = 3
@@ -202,3 +204,34 @@ def _point_at(commitments: Sequence[Point], index: int) -> Point:
 def _lagrange(index: int, indexes: Iterable[int]) -> Scalar:
     others = [other for other in indexes if other != index]
     return scalar(prod(others) * pow(prod(other - index for other in others), -1, ORDER))
+
+
+def prove_logs(secret: Scalar, bases: Sequence[Point], context: bytes) -> bytes:
+    """Prove that points of ristretto255 are the same secret multiple of their bases (Chaum and Pedersen, 1992).
+
+    With one base, the proof is a Schnorr signature under `context`.
+    """
+    nonce = ristretto.hash_to_scalar("equal logs nonce", secret, context, *bases)
+    challenge = _challenge(context, *bases, *(_times(factor, base) for factor in (secret, nonce) for base in bases))
+    return challenge + ristretto.scalar_add(nonce, ristretto.scalar_times(challenge, secret))
+
+
+def check_logs(proof: bytes, bases: Sequence[Point], points: Sequence[Point], context: bytes) -> None:
+    """Raises PeerError. The caller has checked the bases."""
+    challenge, response = proof[:SCALAR_BYTES], proof[SCALAR_BYTES:]
+    for number in (challenge, response):
+        ristretto.check_scalar(number, "proof")
+    for point in points:
+        ristretto.check_point(point, "proof")
+    pairs = zip(bases, points, strict=True)
+    nonces = (ristretto.subtract(_times(response, base), ristretto.times(challenge, point)) for base, point in pairs)
+    if _challenge(context, *bases, *points, *nonces) != challenge:
+        raise BadSignature("the proof of equal discrete logarithms is invalid", field="proof")
+
+
+def _times(factor: Scalar, base: Point) -> Point:
+    return ristretto.base_times(factor) if base == GENERATOR else ristretto.times(factor, base)
+
+
+def _challenge(context: bytes, *points: Point) -> Scalar:
+    return ristretto.hash_to_scalar("equal logs challenge", context, *points)

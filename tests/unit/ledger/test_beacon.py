@@ -10,8 +10,7 @@ import pytest
 from tests.world.genesis import draw_seed, seat_keys
 
 from quorate.crypto import ristretto
-from quorate.crypto.dleq import GENERATOR, PROOF_BYTES
-from quorate.crypto.threshold_coin import Coin, Complaint, Holders
+from quorate.crypto.threshold_coin import GENERATOR, PROOF_BYTES, Coin, Complaint, Holders
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock, allocate_shares
 from quorate.ledger.validator_set import Council, vote_address
