@@ -23,7 +23,7 @@ from tests.support.wheels import SITE, install, needing, wheel
 
 from quorate.environments.version_options import UnmetPin, suggest_earlier_date
 from quorate.environments.wheels import source_archives, yanked_files
-from quorate.environments.wheels.stored_needs import has_reliable_needs
+from quorate.environments.wheels.source_archives import has_reliable_needs
 from quorate.errors import InvalidField, WorldError
 from quorate.scripts.languages.python.script import packed_script, script_at
 

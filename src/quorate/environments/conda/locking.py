@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import hashlib
+import importlib.util
 import os
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
+import msgspec
 from msgspec.structs import replace
 
 from quorate.environments.conda import system_packages
 from quorate.environments.conda.c_libraries import C_LIBRARIES
-from quorate.environments.conda.changed_pins import warn_of_changed_pins
 from quorate.environments.conda.environment_files import ANACONDA, CONDA_FORGE, EnvironmentFile
 from quorate.environments.conda.needs import CondaLock, CondaNeeds
 from quorate.environments.conda.project import CondaProject
 from quorate.environments.conda.python_names import conda_name, pypi_name
-from quorate.environments.conda.question import Answer, Question
+from quorate.environments.conda.question import Answer, ChangedPin, Question
 from quorate.environments.conda.r_description import SourceWish
 from quorate.environments.conda.requirement import (
     PYTHON,
@@ -26,15 +29,22 @@ from quorate.environments.conda.requirement import (
     merge_requirements,
     r_requirement,
 )
-from quorate.environments.conda.stored_answers import answer_question
 from quorate.environments.conda.summary import describe_interpreter, format_day, suggest_date
+from quorate.environments.stored_json import store_json
 from quorate.environments.version_options import NEAREST, UnmetPin, VersionOptions
-from quorate.errors import Fix, Options, UserError
-from quorate.files.file_formatting import some
+from quorate.errors import Fix, MissingPackage, Options, UserError
+from quorate.execute.packages.conda import MIRROR_VARIABLE
+from quorate.files.file_formatting import plural, some
+from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import VersionNote
 from quorate.model.environment_lock import C_COMPILER
 
 __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
+
+REPLACED_SHOWN_MIN, REPLACED_SHOWN_MAX, LEFT_OUT_SHOWN = 3, 8, 10
+
+FORMAT = 3
+"""Raise this when the same question must get another answer, so that stored answers no longer count."""
 
 
 def lock_conda(
@@ -281,3 +291,64 @@ class _CondaJob:
             yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the program {program}")
         for name in sorted(C_LIBRARIES.intersection(programs)):
             yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the library {name}")
+
+
+# Tells the user which pins `--nearest-versions` has changed. A lock file may have hundreds of them.
+
+
+def warn_of_changed_pins(pins: Sequence[ChangedPin], imported: Collection[str]) -> Iterator[VersionNote]:
+    """Yield one note for each file. It names what is left out, and the replaced packages that are required or
+    `imported`. It counts the rest."""
+    for source in dict.fromkeys(one.pin.source for one in pins):
+        own = [one for one in pins if one.pin.source == source]
+        loaded = [one for one in own if one.pin.need == "required" or one.pin.name in imported]
+        own = [*loaded, *(one for one in own if one not in loaded)]
+        replaced = [f"{one.pin.shown} is replaced by {one.version}" for one in own if one.version]
+        left_out = [one.pin.shown for one in own if not one.version]
+        parts = replaced[: min(max(len(loaded), REPLACED_SHOWN_MIN), REPLACED_SHOWN_MAX)]
+        rest = replaced[len(parts) :]
+        if left_out:
+            parts.append(f"{some(left_out, LEFT_OUT_SHOWN)} {'are' if left_out[1:] else 'is'} left out")
+        if rest:
+            parts.append(f"other versions replace {plural(len(rest), 'more pin')}")
+        details = (*(f"{name} is left out" for name in left_out[LEFT_OUT_SHOWN:]), *rest)
+        yield VersionNote(f"{source or 'dependencies'}: with --nearest-versions, {'; '.join(parts)}", details=details)
+
+
+# Stores the solver's answers, so that a job gets the same packages tomorrow, without rattler and without a network.
+
+
+def answer_question(question: Question, note: Callable[[str], None], *, remembers: bool = True) -> Answer:
+    """Return the stored answer to the question if it `remembers`, or solve it and store the answer.
+
+    Raises a UserError, or a WorldError if the channel does not answer.
+    """
+    path = cache_folder() / "locks" / f"conda-{_key_of(question)}.json"
+    with suppress(OSError, msgspec.MsgspecError, UserError):
+        if remembers:
+            return msgspec.json.decode(path.read_bytes(), type=Answer)
+    answer = _solve(question, note)
+    store_json(path, answer)
+    return answer
+
+
+def _solve(question: Question, note: Callable[[str], None]) -> Answer:
+    if importlib.util.find_spec("rattler") is None:
+        what = "this job needs packages of conda-forge, and the solver for them is not installed"
+        raise MissingPackage(what, field="dependencies", fix="run pip install py-rattler")
+    from quorate.environments.conda.solving import solve_question
+
+    return solve_question(question, note)
+
+
+def _key_of(question: Question) -> str:
+    """Return the cache key of a question.
+
+    The line on which a script loads a package is left out, so that an edit elsewhere keeps the versions.
+    """
+    requirements = tuple(
+        replace(one, source=one.source if one.version else "", if_missing=one.if_missing and "reported")
+        for one in question.requirements
+    )
+    known = (FORMAT, os.environ.get(MIRROR_VARIABLE, ""), replace(question, requirements=requirements))
+    return hashlib.sha256(msgspec.json.encode(known, order="deterministic")).hexdigest()

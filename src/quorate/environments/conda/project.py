@@ -13,7 +13,6 @@ from quorate.environments.conda.environment_files import (
     read_environment_file,
     read_start,
 )
-from quorate.environments.conda.r_project_files import R_FILES, find_r_files, is_for_r
 from quorate.environments.conda.requirement import PYTHON, R_BASE
 from quorate.environments.conda.system_packages import is_program_or_library
 from quorate.environments.project_layout import BINDER_FOLDERS, is_conda_list
@@ -21,6 +20,9 @@ from quorate.environments.version_options import VersionOptions
 
 _LISTS = ("conda-linux-64.lock", "spec-file.txt", "explicit.txt", "conda-requirements.txt", "requirements.txt")
 _ENVIRONMENTS = ("environment.yml", "environment.yaml")
+
+_PACKRAT = "packrat/packrat.lock"
+R_FILES = ("renv.lock", _PACKRAT, "install.R", "install.r", "DESCRIPTION", "runtime.txt")
 
 
 class CondaProject(NamedTuple):
@@ -132,3 +134,22 @@ def _governs_python(environment: EnvironmentFile) -> bool:
 
 def _is_conda_list(path: Path) -> bool:
     return is_conda_list(read_start(path, FILE_BYTES_MAX))
+
+
+def is_for_r(chosen: Path) -> bool:
+    """Return whether the file that `--packages-from` names declares R packages."""
+    return chosen.suffix.lower() == ".r" or chosen.name.endswith(("renv.lock", "packrat.lock")) or _is_r_file(chosen)
+
+
+def find_r_files(files: dict[str, Path]) -> tuple[Path, ...]:
+    """Return those of a directory's `files`, which are given by name, that declare R or its packages."""
+    names = [Path(name).name for name in R_FILES if name != _PACKRAT or "renv.lock" not in files]  # renv replaced it
+    return tuple(files[name] for name in names if name in files and _is_r_file(files[name]))
+
+
+def _is_r_file(path: Path) -> bool:
+    if path.name == "runtime.txt":
+        return read_start(path).lstrip().startswith("r-")
+    if path.name == "DESCRIPTION":
+        return any(line.startswith(("Package:", "Imports:", "Depends:")) for line in read_start(path).splitlines())
+    return path.name in (*R_FILES, "packrat.lock")

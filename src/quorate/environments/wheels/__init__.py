@@ -9,12 +9,10 @@ locking            from packages to wheels and conda packages
 refusals           what it means when uv finds no solution
 pinned_files       which files of a release a pin allows, and the nearest release that can run
 source_archives    wheels for packages that have only a source archive
-stored_needs       whether the needs in the metadata of such an archive are reliable
 jailed_build       runs the setup.py of such an archive in a jail
 compiled_sources   builds a source archive that needs a compiler
 own_wheels         the user's own packages, as sealed files or as local wheels
 namesakes          finds the source of a package, and unrelated packages of its name on other indexes
-skipped_indexes    stops if an index that has refused a request may have a private package
 yanked_files       warns of wheels that were withdrawn
 summary            the first line of the output
 uv                 asks uv, and keeps its answers

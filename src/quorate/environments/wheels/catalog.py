@@ -265,7 +265,7 @@ class Catalog:
     def _list_unless_forbidden(self, index: str, name: str) -> list[IndexFile]:
         """List a package on one of the indexes, and skip a refusal where uv or pip would.
 
-        `skipped_indexes` judges a doubtful case.
+        `check_skipped_by_uv` judges a doubtful case.
         """
         downloads = self.downloads()
         try:

@@ -5,11 +5,13 @@ needs, that script runs in a jail."""
 
 from __future__ import annotations
 
+import ast
 import io
 import posixpath
 import re
 import tarfile
 import tempfile
+import warnings
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator, Mapping
@@ -23,7 +25,6 @@ from quorate.environments.downloads import hash_of
 from quorate.environments.projects.known_packages import ONLY_FASTER
 from quorate.environments.pure.sdists import UNPACKED_BYTES_MAX, installed_files
 from quorate.environments.wheels.catalog import Catalog
-from quorate.environments.wheels.stored_needs import has_reliable_needs
 from quorate.errors import MissingPackage
 from quorate.execute.native import host_requirements
 from quorate.files.replacement import open_replacement
@@ -38,6 +39,8 @@ _FAULTS = (ValueError, KeyError, OSError, EOFError, RuntimeError, tarfile.TarErr
 _UNCONFIRMED = "unconfirmed-needs"
 _FOR_BUILD = re.compile(r"setup\.(py|cfg)|pyproject\.toml|.*\.(c|cpp|pyx)")
 _NEEDS_COMPILER = re.compile(rb"ext_modules|cffi_modules|cythonize|rust_extensions|use_2to3\W+True")
+
+_NEEDS = ("install_requires", "extras_require")
 
 
 class SourceBuild(NamedTuple):
@@ -247,3 +250,54 @@ def _repair(line: str) -> str:
         except InvalidRequirement:
             continue
     return ""
+
+
+def has_reliable_needs(members: Mapping[str, bytes]) -> bool:
+    """Return whether any build would give the dependencies that the archive's metadata states.
+
+    `members` are the files of the archive, without its top folder. None of them runs.
+
+    The metadata records what setup.py said on its author's machine. A script that computes its needs, for example
+    from the version of Python or from what is installed, may say something else in an empty environment.
+    """
+    headers = members.get("PKG-INFO", b"").replace(b"\r", b"").partition(b"\n\n")[0]
+    version = re.search(rb"(?mi)^Metadata-Version: *(\d{1,3})\.(\d{1,3})", headers)
+    # Since version 2.2, a field that a build may change must be marked (PEP 643).
+    is_marking = version is not None and (int(version[1]), int(version[2])) >= (2, 2)
+    if is_marking and not re.search(rb"(?mi)^Dynamic: *requires-dist", headers):
+        return True
+    try:
+        with warnings.catch_warnings(action="ignore"):  # old scripts have invalid escapes
+            script = ast.parse(members.get("setup.py", b""))
+    except (SyntaxError, ValueError, RecursionError, MemoryError):
+        return False
+    return _states_constant_needs(script)
+
+
+def _states_constant_needs(script: ast.Module) -> bool:
+    nodes = list(ast.walk(script))
+    calls = [node for node in nodes if isinstance(node, ast.Call) and _name_of(node.func) == "setup"]
+    if not calls:  # an imported module may make the call
+        return not any(isinstance(node, ast.Import | ast.ImportFrom) for node in nodes)
+    if len(calls) > 1 or any(keyword.arg is None for keyword in calls[0].keywords):
+        return False
+    return all(_is_constant(keyword.value, script) for keyword in calls[0].keywords if keyword.arg in _NEEDS)
+
+
+def _is_constant(value: ast.expr, script: ast.Module) -> bool:
+    """Return whether the expression is a literal.
+
+    A variable counts as one if its only other use is an assignment of a literal at the top level.
+    """
+    if isinstance(value, ast.Name):
+        name = value.id
+        assignments = [node for node in script.body if isinstance(node, ast.Assign) and len(node.targets) == 1]
+        values = [node.value for node in assignments if _name_of(node.targets[0]) == name]
+        if not values or sum(_name_of(node) == name for node in ast.walk(script)) != 2:
+            return False
+        value = values[0]
+    return all(isinstance(node, ast.Constant | ast.List | ast.Tuple | ast.Dict | ast.Load) for node in ast.walk(value))
+
+
+def _name_of(node: ast.AST) -> str:
+    return node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else ""

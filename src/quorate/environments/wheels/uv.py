@@ -280,7 +280,7 @@ class Uv:
     def _pass_ignored_statuses(self, options: list[str], variables: dict[str, str], settings: dict[str, Any]) -> bool:
         """Move the extra indexes from `variables` to `settings`, the only place where uv accepts `ignore-error-codes`.
 
-        Return whether any has such codes. Those of pip get 403, and `skipped_indexes` checks the result.
+        Return whether any has such codes. Those of pip get 403, and `check_skipped_by_uv` checks the result.
         """
         words = f"{variables.pop('UV_INDEX', '')} {variables.pop('UV_EXTRA_INDEX_URL', '')}"
         tables = []

@@ -1,6 +1,6 @@
 """The note about the pins that `--nearest-versions` has changed."""
 
-from quorate.environments.conda.changed_pins import warn_of_changed_pins
+from quorate.environments.conda.locking import warn_of_changed_pins
 from quorate.environments.conda.question import ChangedPin
 from quorate.environments.conda.requirement import Requirement
 
