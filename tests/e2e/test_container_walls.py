@@ -21,10 +21,9 @@ from tests.support.repository import ROOT
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, QuotaReached, TooLarge
 from quorate.execute import landlock
-from quorate.execute.containers import rootfs_cache
-from quorate.execute.containers.engine import Containers, lack_of_containers
+from quorate.execute.containers import engine
+from quorate.execute.containers.engine import Containers, ImageRoots, lack_of_containers
 from quorate.execute.containers.packing import oci_archive
-from quorate.execute.containers.rootfs_cache import ImageRoots
 from quorate.execute.containers.task import ContainerTask, LargeImage, container_entry
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.packages.cache import LIMIT_VARIABLE
@@ -167,7 +166,7 @@ def test_unused_images_make_room_and_used_ones_stay(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(LIMIT_VARIABLE, "3")
-    monkeypatch.setattr(rootfs_cache, "INLINE_UNPACKED_BYTES_MAX", MIB)
+    monkeypatch.setattr(engine, "INLINE_UNPACKED_BYTES_MAX", MIB)
     roots = ImageRoots(tmp_path, machine.containers.supervisors)
     images = (oci_archive([layer(entry(name, bytes(900_000)))], {}) for name in "abcd")
     first, *others = (machine._replace(image=image).task("") for image in images)
@@ -179,7 +178,7 @@ def test_unused_images_make_room_and_used_ones_stay(
                     pass
 
     machine.runner.run(story())
-    assert {path.name for path in tmp_path.glob(f"roots/*/{rootfs_cache.ROOT}/?")} == {"a", "c", "d"}
+    assert {path.name for path in tmp_path.glob(f"roots/*/{engine.ROOT}/?")} == {"a", "c", "d"}
 
 
 def revised(task: ContainerTask) -> ContainerTask:

@@ -24,10 +24,9 @@ from quorate.errors import ExternalWeights, MalformedBytes, NotAModel, Unsupport
 from quorate.execute import worker_jail
 from quorate.execute.engine import Limits
 from quorate.execute.models import selftest
-from quorate.execute.models.graph_checks import DOMAINS
+from quorate.execute.models.graph_checks import DOMAINS, RANDOM
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
-from quorate.execute.models.random_operators import RANDOM
 from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.placement import PoolSettings

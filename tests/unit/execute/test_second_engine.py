@@ -16,7 +16,7 @@ from quorate.execute.engine import COMMAND, Limits, Task
 from quorate.execute.pool import compiler
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.wasm import memory_creator
+from quorate.execute.wasm import wasmtime_engine
 from quorate.execute.wasm.admission import admit_module
 from quorate.execute.wasm.compile_limits import CONTRACTS, DEFAULT, FIRST
 from quorate.execute.wasm.engine_fingerprint import behaviour_of, read_second_vectors
@@ -167,7 +167,7 @@ def test_ends_and_crash_bills_depend_on_neither_layout_nor_cache_nor_earlier_run
     program = wide.compile(STEPS)
     ends = run_all(wide, program, ENTRIES)
     assert run_all(wide, wide.load(STEPS, wide.artefact(program)), reversed(ENTRIES)) == ends
-    monkeypatch.setattr(memory_creator, "address_space_is_wide", lambda: False)
+    monkeypatch.setattr(wasmtime_engine, "address_space_is_wide", lambda: False)
     compact = WasmtimeEngine()
     assert run_all(compact, compact.compile(STEPS), ENTRIES) == ends
     assert ends["failed cast"].fuel_used == ends["atomic wait"].fuel_used == 1024

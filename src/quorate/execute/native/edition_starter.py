@@ -1,7 +1,7 @@
 """The starter that belongs to an edition. A provider makes it from the edition's sources and the settings of the job.
 
 It has two files. A short one has the settings, and loads the image. The image is the same for all jobs, and has the
-sources and the bytecode of the modules. `starter_image.py` makes and keeps it.
+sources and the bytecode of the modules. `StarterImages` makes and keeps it.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import hashlib
 import logging
 import math
 import os
@@ -18,31 +20,34 @@ import msgspec
 from quorate.errors import QuorateError, UserError, WorldError
 from quorate.execute.allowance import Allowance, charged
 from quorate.execute.cpu_share import WHOLE_CORE
+from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Batch, Execution, Glimpse, RunEnd, Task
 from quorate.execute.machine_memory import memory_available
 from quorate.execute.native import host_requirements
-from quorate.execute.native.command import DATA, checked_lock, script_command
+from quorate.execute.native.command import DATA, LINKS, PYTHON, checked_lock, script_command
 from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.editions import EDITIONS, Edition, require_edition
 from quorate.execute.native.install import repair_runtime
 from quorate.execute.native.local_files import is_readable_in_place
 from quorate.execute.native.package_builds import PackageBuilder
-from quorate.execute.native.result_folder import lend_folder
 from quorate.execute.native.selftest import self_test
-from quorate.execute.native.starter_image import StarterImages
 from quorate.execute.native.step_chain import StepChain, has_separate_steps
 from quorate.execute.native.store import NativeStore, mount_entry
+from quorate.execute.native.wheel_trees import LIMITS, TREE
 from quorate.execute.packages.cache import for_each
 from quorate.execute.packages.file_store import PackageSource
+from quorate.execute.sandbox import disk_tree
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles, JailMount
 from quorate.execute.sandbox.engine import SandboxEngine
 from quorate.execute.sandbox.install import diagnose_uninstalled_backend
+from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.execute.worker_jail import NOBODY
 from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.large_files import LargeFile
 from quorate.model.program import NATIVE
 from quorate.model.source_lock import SourceLock
 from quorate.model.trap import FAILURES, RunStatus
-from quorate.model.units import MIB
+from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.model.wheel_lock import WheelLock
 
 log = logging.getLogger("quorate.node")
@@ -320,3 +325,104 @@ class OfferedScripts(NativeScripts):
             makers = sorted({"", host_requirements.maker()})
             self.capabilities = tuple(f"{NATIVE}:{edition.entry(maker)}" for edition in EDITIONS for maker in makers)
         return POLL_S
+
+
+@contextlib.asynccontextmanager
+async def lend_folder(path: str, command: JailCommand, *, is_traced: bool = False) -> AsyncIterator[JailHandles]:
+    """Lend the caller's folder for large results to a supervisor, which may be another user.
+
+    Yield the handles of the folder. Afterwards it has only results, and they belong to this process's user.
+    """
+    is_root = os.geteuid() == 0 and not is_traced  # there, root stays root
+    with contextlib.ExitStack() as opened:
+        folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        opened.callback(os.close, folder)
+        if is_root:
+            os.chown(folder, NOBODY, NOBODY)
+        # The supervisor of any other user can reach the folder by its path.
+        detached = disk_tree.detach_folder(path) if is_root and command.disk_folder else None
+        if detached is not None:
+            opened.callback(os.close, detached)
+        try:
+            yield JailHandles(results=folder, disk=detached)
+        finally:
+            await asyncio.to_thread(_take_back, os.dup(folder))
+
+
+def _take_back(folder: int) -> None:
+    """Closes the descriptor."""
+    try:
+        if os.geteuid() == 0:
+            os.chown(folder, 0, os.getegid())
+        disk_tree.remove_tree(folder)
+        for _, _, names, inner in os.fwalk(dir_fd=folder) if os.geteuid() == 0 else ():
+            os.chown(inner, 0, os.getegid())
+            for name in names:
+                os.chown(name, 0, os.getegid(), dir_fd=inner, follow_symlinks=False)
+    finally:
+        os.close(folder)
+
+
+class StarterImages:
+    """Compiles the starter of an edition once for each store.
+
+    The root's Python compiles it in a pinned jail that sees nothing of any job, so every provider gets the same
+    bytes. A job gets those bytes whether they were compiled for it or long before, so its addresses are the same in
+    both cases. Each image is stored beside the tree of the root, after its SHA-256. A process reads it only once.
+    """
+
+    def __init__(self, store: NativeStore, supervisors: JailSupervisors) -> None:
+        self._store = store
+        self._supervisors = supervisors
+        self._images: dict[Edition, bytes] = {}
+        self._loading = asyncio.Lock()
+
+    async def load(self, edition: Edition) -> bytes:
+        """Return the image. The caller holds the root. Raises a WorldError or OSError if this machine fails."""
+        async with self._loading:
+            if edition not in self._images:
+                path = self._store.root / f"starter-{edition.entry().split()[-1]}"
+                self._images[edition] = _read_checked(path) or await self._compile(edition, path)
+        return self._images[edition]
+
+    async def _compile(self, edition: Edition, path: Path) -> bytes:
+        starter = edition.load_starter()
+        core, modules, _ = starter.sources
+        root = self._store.root.name
+        command = JailCommand(
+            argv=(PYTHON, "-sSB", "-c", starter.image_writer),
+            limits=msgspec.structs.replace(LIMITS, output_bytes=4 * MIB),
+            stdin="\0".join((core, *(word for pair in modules.items() for word in pair))).encode(),
+            mounts=(JailMount(f"{root}/{TREE}", "/usr"),),
+            links=LINKS,
+        )
+        with self._store.cache.guard(root):
+            ended = await self._supervisors.run(self._store.folder, pinned(command, b"", edition.number))
+        if ended.status is not RunStatus.SUCCESS:
+            said = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status
+            raise WorldError(
+                f"the code that starts native scripts could not be compiled ({said})", fix="quorate runtime add native"
+            )
+        _write_checked(path, ended.output)
+        return ended.output
+
+
+def _read_checked(path: Path) -> bytes:
+    """Return nothing if the file is missing or damaged."""
+    try:
+        content = path.read_bytes()
+    except OSError:
+        return b""
+    image = content[DIGEST_BYTES:]
+    return image if hashlib.sha256(image).digest() == content[:DIGEST_BYTES] else b""
+
+
+def _write_checked(path: Path, image: bytes) -> None:
+    """Other processes may read or write it at this moment. On a full disk, the next process compiles it again."""
+    draft = path.with_name(f"{path.name}.{os.urandom(8).hex()}")
+    with contextlib.suppress(OSError):
+        try:
+            draft.write_bytes(hashlib.sha256(image).digest() + image)
+            draft.replace(path)
+        finally:
+            draft.unlink(missing_ok=True)

@@ -10,18 +10,25 @@ import asyncio
 import hashlib
 import html
 import http.client
+import os
 import re
 import ssl
 import urllib.error
 import zlib
 from pathlib import Path
-from typing import IO
+from typing import IO, NamedTuple
 from urllib.parse import unquote, urldefrag, urljoin, urlsplit
 
 from quorate.errors import DISK_FULL_CODES, WorldError
 from quorate.execute.packages import pip, transfers
-from quorate.execute.packages.connections import UnreadableCertificate, UnsupportedProxy, open_address
-from quorate.execute.packages.index_settings import IndexSettings, read_index_settings
+from quorate.execute.packages.connections import (
+    ConnectionSettings,
+    UnreadableCertificate,
+    UnsupportedProxy,
+    connection_settings,
+    open_address,
+)
+from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.packages.retries import CutOff, StatusError
 from quorate.model.source_lock import SourceArchive
 from quorate.model.units import MIB
@@ -140,3 +147,36 @@ def name_cause(fault: Exception) -> str:
     if isinstance(reason, FileNotFoundError | NotADirectoryError):
         return pip.NOT_FOUND
     return pip.ALTERED if isinstance(reason, http.client.IncompleteRead | CutOff) else pip.NO_ANSWER
+
+
+class IndexSettings(NamedTuple):
+    """The fields have the meanings of pip's options. `links` is `--find-links`."""
+
+    indexes: tuple[str, ...]
+    links: tuple[str, ...]
+    connection: ConnectionSettings
+
+
+async def read_index_settings(scratch: Path) -> IndexSettings:
+    """Read where the operator gets wheels from: the settings of pip, with the indexes of uv in front.
+
+    uv may write to the folder `scratch`. Raises WorldError if the settings of pip cannot be read.
+    """
+    options = read_pip_options()
+    main = options.get("index-url") or await pip.default_index(scratch)
+    indexes = [main, *options.get("extra-index-url", "").split()]
+    links = options.get("find-links", "").split()
+    for line in await pip.indexes_of_uv(scratch):
+        option, _, value = line.partition(" ")
+        if option == "--index-url":
+            indexes = [value]
+        elif option == "--extra-index-url":
+            indexes.append(value)
+        elif option == "--find-links":
+            links.append(value)
+    has_no_index = options.get("no-index", "").lower() in ("1", "y", "yes", "t", "true", "on")
+    return IndexSettings(
+        indexes=() if has_no_index else tuple(filter(None, indexes)),
+        links=tuple(links),
+        connection=connection_settings(options, os.environ),
+    )

@@ -57,21 +57,28 @@ from quorate.execute.wasm.components.command import (
 from quorate.execute.wasm.components.session import ComponentSession
 from quorate.execute.wasm.crash_fuel import find_crash_bill
 from quorate.execute.wasm.data_segments import joined
-from quorate.execute.wasm.linear_memory import LinearMemories
+from quorate.execute.wasm.linear_memory import LinearMemories, MemoryRefused
 from quorate.execute.wasm.link_check import IMPORT_FUEL, LIBRARY_FUEL, dependency_named, link_fuel, link_order
 from quorate.execute.wasm.machine_code import executable_path, outline_in
-from quorate.execute.wasm.memory_creator import creator_of, engine_with
 from quorate.execute.wasm.sections import NUMBERS_FORMAT, Outline
+from quorate.execute.wasm.settings import (
+    COMPACT_SETTINGS,
+    COMPONENT_SWITCHES,
+    HOST_SETTINGS,
+    MAX_WASM_STACK_BYTES,
+    address_space_is_wide,
+)
 from quorate.execute.wasm.wasi import abi
+from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, MODULE, Errno
 from quorate.execute.wasm.wasi.checkpoints import SaveTaker
+from quorate.execute.wasm.wasi.dispatch import answer_call
 from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, PRICES, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
-from quorate.execute.wasm.wasi_linker import WasiImports
 from quorate.model.program import FIRST_ENGINE
 from quorate.model.trap import RunStatus
-from quorate.model.units import Digest
+from quorate.model.units import MIB, Digest
 
 TABLE_ELEMENTS_MAX = GUARD_DEFAULT.table_elements
 TABLES_MAX = GUARD_DEFAULT.tables
@@ -117,6 +124,13 @@ _MEMORY_TRAPS = (RunStatus.UNREACHABLE, RunStatus.OUT_OF_BOUNDS, RunStatus.UNCAU
 _library = ctypes.PyDLL(_ffi.dll._name, handle=_ffi.dll._handle)
 _get_fuel, _set_fuel = _library.wasmtime_context_get_fuel, _library.wasmtime_context_set_fuel
 _get_fuel.restype = _set_fuel.restype = ctypes.c_void_p
+
+_NO_FINALIZER = ctypes.CFUNCTYPE(None, ctypes.c_void_p)()
+_CALLBACK = ctypes.CFUNCTYPE(ctypes.c_size_t, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_size_t)
+"""With the package's type, ctypes would make an object for each pointer."""
+_WORDS_OF_PLACE = 4
+_UNSIGNED = {"i32": "I12x", "i64": "Q8x"}
+"""An operand lies at the start of a place of 16 bytes (wasmtime C API, val.h: wasmtime_val_raw_t)."""
 
 
 class FuelStore(wasmtime.Store):
@@ -645,3 +659,117 @@ def _little_endian(kinds: tuple[str, ...], values: Any) -> bytes:
             value = float("nan")
         parts.append(struct.pack(NUMBERS_FORMAT[kind], value))
     return b"".join(parts)
+
+
+class WasiImports:
+    """Defines the calls of WASI in a linker of wasmtime.
+
+    The package's `define_func` makes an object for each operand, which takes longer than the call itself. These
+    functions read the operands where the engine has left them. Leads the calls of guests to `session`. It must live
+    as long as anything that its linkers have linked.
+    """
+
+    def __init__(self) -> None:
+        self.session: WasiSession | None = None
+        self._callbacks = {name: self._callback(name) for name in CALL_SIGNATURES}
+
+    def linker(self, engine: wasmtime.Engine) -> wasmtime.Linker:
+        linker = wasmtime.Linker(engine)
+        for name, signature in CALL_SIGNATURES.items():
+            kind = wasmtime.FuncType(*([getattr(wasmtime.ValType, word)() for word in side] for side in signature))
+            names = (MODULE.encode(), len(MODULE), name.encode(), len(name))
+            callback = ctypes.cast(self._callbacks[name], bindings.wasmtime_func_unchecked_callback_t)
+            error = bindings.wasmtime_linker_define_func_unchecked(
+                linker.ptr(), *names, kind.ptr(), callback, None, _NO_FINALIZER
+            )
+            if error:
+                raise wasmtime.WasmtimeError._from_ptr(error)
+        return linker
+
+    def _callback(self, name: str) -> Any:
+        params = CALL_SIGNATURES[name].params
+        unpack = struct.Struct("<" + "".join(_UNSIGNED[kind] for kind in params)).unpack_from
+        # Each call has an operand or a result, so place 0 exists.
+        places_at = (ctypes.c_uint32 * (_WORDS_OF_PLACE * max(1, len(params)))).from_address
+
+        def call(environment: Any, caller: Any, address: int, count: int) -> int:
+            places = places_at(address)
+            places[0] = Errno.IO if self.session is None else answer_call(self.session, name, unpack(places))
+            return 0
+
+        return _CALLBACK(call)
+
+
+# The C callbacks with which wasmtime gets its memory from `LinearMemories`.
+
+
+def engine_with(creator: Any, settings: Mapping[str, Any], *, is_parallel: bool = False) -> wasmtime.Engine:
+    """An engine that gets its memory from `creator`. The caller keeps `creator` for as long as the engine."""
+    config = wasmtime.Config()
+    # No guest runs on this stack, but the process aborts if it is smaller than the stack of WebAssembly.
+    bindings.wasmtime_config_async_stack_size_set(config.ptr(), MAX_WASM_STACK_BYTES + MIB)
+    compact = {} if address_space_is_wide() else COMPACT_SETTINGS
+    for name, value in {**settings, **HOST_SETTINGS, **compact}.items():
+        if name in COMPONENT_SWITCHES:  # the package's class lacks them
+            getattr(bindings, f"wasmtime_config_{name}_set")(config.ptr(), value)
+        else:
+            setattr(config, name, value)
+    config.parallel_compilation = is_parallel
+    bindings.wasmtime_config_host_memory_creator_set(config.ptr(), ctypes.byref(creator))
+    return wasmtime.Engine(config)
+
+
+def creator_of(memories: LinearMemories) -> Any:
+    """The memory creator for the engine's configuration (wasmtime C API, config.h: wasmtime_memory_creator_t). The
+    callbacks return errors and never raise.
+    """
+
+    def failure(reason: str) -> int:
+        error = bindings.wasmtime_error_new(ctypes.create_string_buffer(reason.encode()))
+        return ctypes.cast(error, ctypes.c_void_p).value or 0
+
+    @bindings.wasmtime_memory_get_callback_t  # type: ignore[untyped-decorator]
+    def get(handle: int, size: Any, capacity: Any) -> int:
+        region = memories.region(handle)
+        size[0], capacity[0] = region.size, region.capacity
+        return region.address
+
+    @bindings.wasmtime_memory_grow_callback_t  # type: ignore[untyped-decorator]
+    def grow(handle: int, size: int) -> int:
+        try:
+            memories.grow(handle, size)
+        except MemoryRefused as refusal:
+            return failure(str(refusal))
+        except BaseException:
+            memories.host_failed = True
+            return failure("the host failed")
+        return 0
+
+    finalizer_type: Any = ctypes.CFUNCTYPE(None, ctypes.c_void_p)
+
+    @finalizer_type  # type: ignore[untyped-decorator]
+    def release(handle: int) -> None:
+        memories.release(handle)
+
+    @bindings.wasmtime_new_memory_callback_t  # type: ignore[untyped-decorator]
+    def create(*call: Any) -> int:
+        # The C signature: environment, memory type, minimum, maximum, reserved, guard, where to put the memory.
+        _, _, minimum, _, reserved, guard, slot = call
+        try:
+            handle = memories.create(minimum, reserved, guard)
+        except MemoryRefused as refusal:
+            return failure(str(refusal))
+        except BaseException:
+            memories.host_failed = True
+            return failure("the host failed")
+        callbacks = slot.contents
+        callbacks.env, callbacks.get_memory, callbacks.grow_memory, callbacks.finalizer = handle, get, grow, release
+        return 0
+
+    creator: Any = bindings.wasmtime_memory_creator_t()
+    creator.env = 0
+    creator.new_memory = create
+    creator.finalizer = ctypes.cast(0, finalizer_type)
+    # Keep a reference to the callbacks: ctypes frees callbacks that only native code uses.
+    creator.kept = (get, grow, release, create)
+    return creator
