@@ -17,12 +17,13 @@ import msgspec
 from quorate.errors import cause_and_fix
 from quorate.jobs.events import Received, Settled, TransactionRefused
 from quorate.jobs.ledger_refusals import describe_refusal
-from quorate.jobs.requester import paid_rounds, vouchers
+from quorate.jobs.requester import vouchers
 from quorate.jobs.requester.state import (
     GOODBYE,
     Arrival,
     JobState,
     JobStep,
+    Round,
     Slot,
     Stored,
     find_slot,
@@ -46,9 +47,12 @@ from quorate.jobs.requester.timeouts import (
 from quorate.ledger.result_parts import is_large
 from quorate.ledger.use_reports import CUT_NOTE
 from quorate.model.assignment import CancelAck
+from quorate.model.codec import decode
 from quorate.model.effects import Bill, Effect, Fetch, Post, Send
+from quorate.model.network import Checkpoint
 from quorate.model.outcome import Ending
 from quorate.model.preemption import CAUSES, STOPPED_UNSAVED, Stopping
+from quorate.model.protocols import rules_among
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.trap import LATE, RunStatus
@@ -56,7 +60,7 @@ from quorate.model.units import Millis, NodeId
 from quorate.model.verdict import Verdict
 from quorate.model.views import DISAGREE
 from quorate.verify.methods import method_of
-from quorate.verify.verdicts import build_verdict, vote_of
+from quorate.verify.verdicts import build_verdict, count_openings, vote_of
 
 CANCELLED = "cancelled by the requester"
 ABANDONED = "its node was restored from a backup; the job may have run and been paid since, but its result is not here"
@@ -80,7 +84,7 @@ def on_phase_timeout(state: JobState, now: Millis) -> JobStep:
         return _conclude(state, now)
     if state.stage == "delivering" and (last := complete_if_delivered(state, now))[0].acknowledged:
         return last
-    if state.stage == "delivering" and paid_rounds.may_be_paid(state):  # cancelling would end their uploads
+    if state.stage == "delivering" and may_be_paid(state):  # cancelling would end their uploads
         detail = f"the job timed out waiting for {describe_awaited(state)}"
         state = replace(state, ending="timed_out", error="VerifyTimeout", detail=detail)
         return _settle(note(state, now, detail), now)
@@ -100,7 +104,7 @@ def _list_large_results(state: JobState) -> tuple[Arrival, ...]:
     The ledger serves them if the providers have made it pay for them.
     """
     tally = state.current.tally
-    if tally is None or not paid_rounds.can_be_forced(state):
+    if tally is None or not can_be_forced(state):
         return ()
     large = (
         reveal
@@ -482,10 +486,10 @@ def _conclude(state: JobState, now: Millis) -> JobStep:
     if _is_giving_up(state):
         # The members may still make the ledger pay them. Keep the job open, so that its user gets a result that is paid
         # for.
-        if paid_rounds.may_be_paid(state):
+        if may_be_paid(state):
             return _settle(state, now)
-        if (paid := paid_rounds.find_paid_round(state)) and paid.number < state.current.number:
-            return paid_rounds.reopen_round(state, paid, now), ()
+        if (paid := find_paid_round(state)) and paid.number < state.current.number:
+            return reopen_round(state, paid, now), ()
     return _settle(_mark_ended(state, now), now)
 
 
@@ -555,9 +559,9 @@ def on_settled(state: JobState, event: Settled, now: Millis) -> JobState:
     if settlement.note == CUT_NOTE:
         state = note(state, now, f"{CUT_NOTE}, so the ledger has cut its claim")
     if state.stage in ("stopping", "settling") and _is_giving_up(state):
-        if (paid := paid_rounds.find_paid_round(state)) is None:
+        if (paid := find_paid_round(state)) is None:
             return _end_without_result(state, settlement, now)
-        state = paid_rounds.reopen_round(state, paid, now)
+        state = reopen_round(state, paid, now)
     if state.stage == "delivering":
         known = {arrival.member for arrival in state.arrivals}
         state = replace(
@@ -684,3 +688,77 @@ def _describe_unsaved_stop(state: JobState) -> str:
     gone = (slot.gone for past in state.rounds for slot in past.slots)
     is_stopped = _is_preemptible(state) and any(why.endswith(STOPPED_UNSAVED) for why in gone)
     return f"the job was {STOPPED_UNSAVED}; nothing is due" if is_stopped else ""
+
+
+# Returns a job to a round that the ledger has paid for. This node may give up a round because it did not receive the
+# reveals or deliveries. The members can still force that round and be paid. They then owe the result, and the job
+# goes back to that round.
+
+
+def can_be_forced(state: JobState) -> bool:
+    """Return whether this job may stay open while its providers have the ledger hold their vote and pay them (a forced
+    round).
+
+    Its money must be in escrow on the ledger, and it must not be a smart-contract call. It never waits under protocol
+    9, where a node may be downgraded to a release that would never end such a job.
+    """
+    if state.escrow is None or state.terms.channel or state.value.core.effective_call:
+        return False
+    return rules_among([decode(state.escrow.checkpoints[0].body, Checkpoint).protocol]).takes_large_results
+
+
+def may_be_paid(state: JobState) -> bool:
+    """Return whether the job is not yet paid or refunded, and its providers could still make the ledger pay for the
+    result of one of its rounds.
+    """
+    return state.settlement is None and bool(_list_payable_rounds(state))
+
+
+def find_paid_round(state: JobState) -> Round | None:
+    """Return the round (attempt to run the job) whose result the ledger has accepted and paid for, so that the job can
+    collect it.
+
+    Return None if the ledger has paid for no result, or for none of a round that this job can go back to.
+    """
+    if (settlement := state.settled) is None or not settlement.accepted:
+        return None
+    agreed = {event.account for event in settlement.reputation if event.kind == "agreed"}
+    return next(
+        (past for past in _list_payable_rounds(state) if past.close and agreed.intersection(past.close.members)), None
+    )
+
+
+def reopen_round(state: JobState, paid: Round, now: Millis) -> JobState:
+    """Return the job's state set back to `paid`, an earlier attempt that the ledger has paid for, to collect its votes
+    or its result.
+
+    Later rounds are discarded.
+
+    `now` is the node's time in Unix milliseconds.
+    """
+    is_decided = paid.tally is not None and paid.tally.outcome == "accepted"
+    again = msgspec.structs.replace(paid, closed_ms=now, tally=paid.tally if is_decided else None)
+    state = replace(state, ending="completed", error="", detail="", verdict=None, decided_ms=Millis(0), stage_ms=now)
+    state = replace(
+        state, stage="delivering" if is_decided else "opening", rounds=(*state.rounds[: paid.number - 1], again)
+    )
+    return note(state, now, f"the ledger has paid for round {paid.number}")
+
+
+def _list_payable_rounds(state: JobState) -> list[Round]:
+    """Return the job's rounds (attempts) for which the providers could make the ledger pay: enough votes agree, or
+    could with the missing ones.
+    """
+    return [past for past in state.rounds if _may_have_quorum(state, past)] if can_be_forced(state) else []
+
+
+def _may_have_quorum(state: JobState, past: Round) -> bool:
+    """Return whether enough providers agree on a result in the job's round `past`, or could with votes that this node
+    has not received.
+    """
+    terms = state.terms
+    opened = collect_reveals(past)
+    outcome = count_openings(opened, terms.proof, past.width).outcome
+    is_unheard = past.close is not None and len(opened) < len(past.close.members)
+    is_plain = not terms.is_joint and not method_of(terms.proof).is_proved
+    return outcome == "accepted" or (outcome == "open" and is_unheard and is_plain)
