@@ -1,4 +1,4 @@
-"""Statements: assignment, tests, returns. Loops are in `loops`, `assert` and `raise` in `failures`."""
+"""Statements: assignment, tests, returns, `assert` and `raise`. Loops are in `loops`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from types import EllipsisType
 from typing import Any, Final
 
-from quorate.language.compiler import byte_slices, calls, conditions, expressions, failures, loops, sequences
-from quorate.language.compiler.scope import NameScope
+from quorate.language.compiler import byte_slices, calls, conditions, expressions, loops, sequences
+from quorate.language.compiler.scope import ASSERTION, NameScope
 from quorate.language.compiler.subset import outside, quoted
 from quorate.language.compiler.syntax import at, is_name, read
 from quorate.language.compiler.value_types import Declared, Kind, returned
@@ -43,7 +43,7 @@ def _test_parameter(scope: NameScope, name: str, kind: Declared) -> None:
 
 
 def block(scope: NameScope, body: Sequence[ast.stmt]) -> None:
-    for node in failures.with_inline_reason(scope, body):
+    for node in with_inline_reason(scope, body):
         scope.code.line = node.lineno
         form = _FORMS.get(type(node))
         if form is not None:
@@ -323,12 +323,61 @@ def _pass(scope: NameScope, node: ast.Pass) -> None:
     """Nothing is done."""
 
 
+# Compiles `assert` and `raise`. Both end the run as ABORTED, with a code or a text.
+
+
+def assertion(scope: NameScope, node: ast.Assert) -> None:
+    code = ASSERTION if node.msg is None else _code(scope, node.msg, "")
+    good = scope.code.label()
+    conditions.jump(scope, node.test, good, True)
+    _abort(scope, code)
+    scope.code.mark(good)
+
+
+def raising(scope: NameScope, node: ast.Raise) -> None:
+    match node.exc:
+        case ast.Name(name) | ast.Call(ast.Name(name), [], []) if scope.module.is_exception(name):
+            _abort(scope, scope.layout.abort_text(name))
+        case ast.Call(ast.Name(name), [reason], []) if scope.module.is_exception(name):
+            _abort(scope, _code(scope, reason, f"{name}: "))
+        case _:
+            raise scope.error(node, "`raise` takes an exception with one reason", 'write `raise ValueError("why")`')
+
+
+def with_inline_reason(scope: NameScope, body: Sequence[ast.stmt]) -> Sequence[ast.stmt]:
+    """Linters ask for `message = "why"` before `raise Error(message)`. No variable can hold a text, so it moves."""
+    match body:
+        case [*first, ast.Assign([ast.Name(name)], text), ast.Raise(ast.Call(error, [ast.Name(given)], []))]:
+            if name == given and scope.module.text(text) is not None:
+                return [*first, at(body[-1], ast.Raise(ast.Call(error, [text], [])))]
+    return body
+
+
+def _code(scope: NameScope, reason: ast.expr, prefix: str) -> int:
+    value = scope.fold(reason)
+    if isinstance(value, int) and not isinstance(value, bool):
+        return value
+    text = value.decode(errors="replace") if isinstance(value, bytes) else scope.module.text(reason)
+    if text is None:
+        raise scope.error(
+            reason,
+            "the reason of an `assert` or `raise` must be a constant text or number",
+            "write it as a literal, or call `abort(code)`",
+        )
+    return scope.layout.abort_text(prefix + text)
+
+
+def _abort(scope: NameScope, code: int) -> None:
+    scope.code.push(code)
+    scope.code.op(Op.ABORT)
+
+
 _FORMS: Final[dict[type[ast.stmt], Callable[[NameScope, Any], None]]] = {
     ast.Assign: _assign,
     ast.AnnAssign: _annotated,
     ast.AugAssign: _augmented,
-    ast.Assert: failures.assertion,
-    ast.Raise: failures.raising,
+    ast.Assert: assertion,
+    ast.Raise: raising,
     ast.Match: _match,
     ast.Delete: _delete,
     ast.Expr: _expression,
