@@ -14,7 +14,7 @@ from tests.support.values import made
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.hosting.head_chain import build_first_head, compute_milestone
 from quorate.hosting.money import has_lapsed
-from quorate.ledger import invariants, seat_shares
+from quorate.ledger import invariants, service_hosts
 from quorate.ledger.obligations import list_obligations
 from quorate.ledger.services import build_service_event, find_services
 from quorate.ledger.state import with_account
@@ -310,7 +310,7 @@ def test_a_service_whose_limit_covers_its_storage_may_pay_off_a_dear_slot() -> N
 
 
 def test_an_owner_at_its_share_gets_a_substitute_but_no_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(seat_shares, "SERVICES_MAX", 2)
+    monkeypatch.setattr(service_hosts, "SERVICES_MAX", 2)
     book = Hosted(world := hosts(5))
     Hosted(world, name="fifth", members=1)
     book.set(copies_min=1, copies_max=1)
@@ -320,7 +320,7 @@ def test_an_owner_at_its_share_gets_a_substitute_but_no_copy(monkeypatch: pytest
 
 
 def test_of_an_operator_the_node_with_room_is_drawn(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(seat_shares, "SERVICES_MAX", 2)
+    monkeypatch.setattr(service_hosts, "SERVICES_MAX", 2)
     world = hosts(8)
     for who in world.providers:
         world.state = with_account(world.state, who.node_id, operator="one")

@@ -21,7 +21,7 @@ from quorate import errors
 from quorate.execute.allowance import Cap
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.money import RENT_UNPAID
-from quorate.ledger import seat_shares
+from quorate.ledger import service_hosts
 from quorate.model.codec import decode, encode
 from quorate.model.service_admin_calls import PiecesGiven, PiecesLacking
 from quorate.model.service_replication import GatewayWarrant
@@ -125,7 +125,7 @@ def test_a_service_keeps_state_receipts_and_idempotency_keys_and_then_names_its_
 
 
 def test_one_organisation_takes_all_seats_only_until_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(seat_shares, "SERVICES_MAX", 4)
+    monkeypatch.setattr(service_hosts, "SERVICES_MAX", 4)
 
     async def story(world: World) -> None:
         for name in ("node1", "node2"):
