@@ -43,7 +43,7 @@ from quorate.model.submission import Order
 from quorate.model.transaction import Expire
 from quorate.model.units import MIB, Digest, JobId, Millis
 from quorate.node.loop_turn import Turn
-from quorate.node.roles.provider.pending_briefs import BRIEF_BYTES_MAX, WAITS_MS
+from quorate.node.roles.provider.role import BRIEF_BYTES_MAX, WAITS_MS
 from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobHandler
 
 pytestmark = pytest.mark.slow

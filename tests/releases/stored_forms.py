@@ -59,7 +59,7 @@ OTHERS = {
     "access log": "node.access.log:_Line",
     "archive": "node.retention.archive:Volume",
     "fork of a log": "products.clauses.witness.log_mirror:Fork",
-    "job copy": "node.roles.requester.copy_contents:Batch",
+    "job copy": "node.roles.requester.job_copies:Batch",
     "ledger copy mark": "node.ledger_copies.format:Mark",
     "ledger marks": "node.roles.ledger.block_store:Marks",
     "tariff": "node.roles.provider.selling.prices:_Saved",

@@ -24,8 +24,7 @@ from quorate.model.units import MIB
 from quorate.node.peer_requests import PeerRequests
 from quorate.node.roles.provider import job_copies
 from quorate.node.roles.provider.job_copies import COPY, ROW_BYTES
-from quorate.node.roles.requester.copy_contents import Batch
-from quorate.node.roles.requester.job_copies import PAYMENT_WAIT_MS, JobCopies
+from quorate.node.roles.requester.job_copies import PAYMENT_WAIT_MS, Batch, JobCopies
 from quorate.ports import Row
 from quorate.receipt.verify import check
 

@@ -22,7 +22,7 @@ from quorate.model.settlement import Settlement
 from quorate.model.transaction import PostResultPart
 from quorate.model.units import HOUR_MS
 from quorate.model.upgrade_views import UpgradeOrder
-from quorate.node.roles.ledger.posted_results import is_lent
+from quorate.node.roles.ledger.replica import is_lent
 from quorate.node.roles.provider.result_uploads import ResultUploads
 from quorate.node.roles.requester.role import Requester
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import lru_cache, partial
 from typing import NamedTuple, get_args
 
 from quorate.crypto.checkpoints import ValidatorHistory
@@ -20,13 +20,13 @@ from quorate.ledger.member_changes import MemberChange
 from quorate.messaging.envelopes import EnvelopeCodec, Message
 from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.governance import Governors, GovernorsChanged, Proposal, ProposalChanged, first_governors
+from quorate.model.identity import KeyBundle
 from quorate.model.key_recovery import KeysReplaced
 from quorate.model.network import Genesis
 from quorate.model.network_membership import ID_DIGITS_MIN, AskMembers, Joined, MemberNews, Removed
 from quorate.model.protocols import require_spoken
 from quorate.model.units import NodeId
 from quorate.model.upgrade import Upgraded
-from quorate.node.admitted_keys import AdmittedKeys
 from quorate.node.loop_turn import Turn
 from quorate.node.rows import own_row
 from quorate.ports import Store
@@ -35,6 +35,9 @@ log = logging.getLogger("quorate.node")
 
 CHANGE = "member_change"
 _KINDS: dict[str, type[MemberChange]] = {type_tag(kind): kind for kind in get_args(MemberChange)}
+
+LOADED_MAX = 2_048
+"""More than the providers that a requester's node follows."""
 
 
 class KnownMember(NamedTuple):
@@ -252,3 +255,40 @@ def _saved_admission(store: Store, number: int) -> Joined:
 
 def _change_in(event: bytes) -> MemberChange:
     return decode(event, _KINDS.get(type_tag_in(event), Removed))
+
+
+class AdmittedKeys(Mapping[NodeId, KeyBundle]):
+    """The first keys of members and their users. They stay on disk, because a node hears from few of a large
+    network.
+
+    `saved` reads the admission that has this number among the changes of members.
+    """
+
+    def __init__(self, saved: Callable[[int], Joined]) -> None:
+        self._saved = lru_cache(LOADED_MAX)(saved)
+        self._numbers: dict[NodeId, int] = {}
+        self._unsaved: dict[int, Joined] = {}
+
+    def add(self, account: NodeId, number: int, turn: Turn) -> None:
+        turn.put(self._numbers, account, number)
+
+    def hold_until_saved(self, admission: Joined, turn: Turn) -> None:
+        def forget() -> None:
+            self._unsaved.pop(admission.number, None)
+
+        turn.put(self._unsaved, admission.number, admission)
+        turn.after.append(forget)
+
+    def __getitem__(self, account: NodeId) -> KeyBundle:
+        number = self._numbers[account]
+        admission = self._unsaved.get(number) or self._saved(number)
+        return admission.user if admission.user and account != admission.account else admission.bundle
+
+    def __contains__(self, account: object) -> bool:
+        return account in self._numbers
+
+    def __iter__(self) -> Iterator[NodeId]:
+        return iter(self._numbers)
+
+    def __len__(self) -> int:
+        return len(self._numbers)

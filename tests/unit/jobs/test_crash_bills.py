@@ -17,7 +17,7 @@ from quorate.market.matching import term_ms
 from quorate.model.assignment import Started
 from quorate.model.trap import RunStatus
 from quorate.model.units import DAY_MS, HOUR_MS
-from quorate.node.roles.provider.use_meter import UseMeter
+from quorate.node.roles.provider.runs import UseMeter
 
 RUN = replace(LIMITS, run_ms=CLOCKS.run_ms)
 REPEAT_MS = REPEAT_TIME_FACTOR * RUN.run_ms

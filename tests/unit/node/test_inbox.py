@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.model.units import MIB, NodeId
-from quorate.node.inbox import INBOX_BYTES_MAX, ITEM_BYTES, Inbox, RawEnvelope
+from quorate.node.node import INBOX_BYTES_MAX, ITEM_BYTES, Inbox, RawEnvelope
 
 EVE, ANN, BEN = (NodeId(bytes([number]) * 32) for number in range(3))
 

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest, JobId
-from quorate.node.roles.requester.job_waiters import Waiting
+from quorate.node.roles.requester.role import Waiting
 
 SOON_MS, LONG_MS = 30, 20_000
 

@@ -17,7 +17,7 @@ class HistorySettings(NamedTuple):
     """Only tests and benchmarks change anything but `keep_ms`."""
 
     snapshot_work: int = 1_500
-    """A snapshot follows after this much work for a replay (`snapshots.replay_work`)."""
+    """A snapshot follows after this much work for a replay (`replica.replay_work`)."""
     period_ms: int = DAY_MS
     """Each period with blocks ends with a snapshot. The blocks of a period are removed together."""
     keep_ms: int = 28 * DAY_MS

@@ -3,7 +3,7 @@
 `quorate.ledger` has the rules of the ledger. This file adds its disk and key. Order, time and entropy of blocks are up
 to the two subclasses, the sequencer and the validator. If a block cannot be saved, the process ends.
 
-A replica starts from a snapshot (`snapshots`). Beside its loop it checks older blocks (`history_check`) and removes
+A replica starts from a snapshot (`Snapshots`). Beside its loop it checks older blocks (`history_check`) and removes
 them after some days (`pruning`).
 """
 
@@ -17,15 +17,20 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from quorate.crypto.digests import blob_digest
+from quorate.crypto.signing import Identity
 from quorate.errors import DiskFull
 from quorate.ledger.archive import Final, encode_rows, evict_rows
 from quorate.ledger.blocks import Block, Logged, Overdue, Produced, Reply, build_checkpoint, encode_block
 from quorate.ledger.contract_panels import is_absent
 from quorate.ledger.contracts import get_contract_head
+from quorate.ledger.event_log import Journal
 from quorate.ledger.liveness_challenges import RollCalls
 from quorate.ledger.obligations import list_obligations
 from quorate.ledger.reputation import get_score
+from quorate.ledger.result_parts import get_uploaded_parts, split_result_and_log
 from quorate.ledger.rule import AuthenticatedTx, ProofCheck
+from quorate.ledger.snapshot import pack_snapshot, sign_head
 from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status_codes import Status
 from quorate.ledger.sureties import free_stake_micro
@@ -42,26 +47,28 @@ from quorate.model.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
 from quorate.model.signature import Stamp
 from quorate.model.signed_statements import Proven, Signed, quoted
-from quorate.model.transaction import NOT_NOW, Answer, AskContract, AskStanding, Standing, StandingEntry
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.transaction import NOT_NOW, Answer, AskContract, AskStanding, PostResultPart, Standing, StandingEntry
+from quorate.model.units import KIB, Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler, Role
-from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, height_key
+from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, broken, height_key, snapshot_rows
 from quorate.node.roles.ledger.dispute_queries import DisputeQueries
 from quorate.node.roles.ledger.evm_signer import EvmSigner
-from quorate.node.roles.ledger.history_check import HistoryCheck
+from quorate.node.roles.ledger.history_check import HistoryCheck, replay_stored
 from quorate.node.roles.ledger.history_settings import HistorySettings
-from quorate.node.roles.ledger.posted_results import is_lent, keep_posted
 from quorate.node.roles.ledger.proof_checks import ProofChecks
 from quorate.node.roles.ledger.pruning import Pruner
 from quorate.node.roles.ledger.queries import LedgerQueries
-from quorate.node.roles.ledger.snapshots import Snapshots, replay_work
 from quorate.node.telemetry.spans import ROOT, Span
 from quorate.ports import Row
 
 ROLL_AGAIN_MS = 1_000
 CANNOT_APPLY = "the ledger cannot apply it"
+
+WORK_BYTES = 4 * KIB
+
+LENT = "posted_result"
 
 
 class Submissions(NamedTuple):
@@ -395,3 +402,85 @@ class LedgerReplica(Role, ABC):
 
 def answer_to(tx: AuthenticatedTx, status: str, detail: str) -> Answer:
     return Answer(network=tx.network, transaction=tx.id, status=status, detail=detail, account=tx.signer)
+
+
+def replay_work(block: Block, row: bytes) -> int:
+    """What the replay of a stored block costs, in small transactions."""
+    return 1 + len(block.transactions) + len(row) // WORK_BYTES
+
+
+class Snapshots:
+    """Starts the ledger from its newest snapshot, and takes the next one when it is due.
+
+    A thread packs and signs a snapshot while the loop goes on; that is safe because a state never changes. A
+    snapshot is saved after its block, and nothing waits for it. If it is lost, the next start replays some more
+    blocks. `work` is what a replay of the blocks after the newest snapshot costs. At `work_max` the next one is due.
+    """
+
+    def __init__(self, records: LedgerRecords, identity: Identity, pace: HistorySettings) -> None:
+        self.work = 0
+        self.work_max = pace.snapshot_work
+        self._records = records
+        self._identity = identity
+        self._pace = pace
+        self._writing = asyncio.Lock()
+
+    def resume(self) -> tuple[State, Journal]:
+        """The ledger after its last block. Raises WorldError if the store does not lead there."""
+        records = self._records
+        reached = max([records.marks.checked, *records.heights()])
+        state, journal = records.ledger_at(reached)
+        for _, row in records.store.scan(BLOCK, after=height_key(state.height)):
+            state, block, _ = replay_stored(state, journal, row, records.archive)
+            self.work += replay_work(block, row)
+        if state.height < reached:
+            raise broken(f"the blocks end at {state.height}, but there was a snapshot after block {reached}")
+        return state, journal
+
+    async def adopt(self, content: bytes, beside: Sequence[Row]) -> None:
+        """Makes the snapshot of another node the beginning of this history, which has no block at its height."""
+        state = self._records.state_in(content)
+        rows = snapshot_rows(state.height, sign_head(state, content, blob_digest(b""), self._identity), content)
+        await self._records.mark([*rows, *beside], base=state.height, checked=state.height)
+
+    def is_due(self, state: State, now_ms: int) -> bool:
+        period_is_over = now_ms // self._pace.period_ms > state.time_ms // self._pace.period_ms
+        return self.work >= self.work_max or (self.work > 0 and period_is_over)
+
+    def take(self, state: State, edge: Sequence[bytes], turn: Turn) -> None:
+        self.work = 0
+        turn.after.append(lambda: self._write(state, edge))
+
+    async def _write(self, state: State, edge: Sequence[bytes]) -> None:
+        block = blob_digest(self._records.block(state.height))
+        async with self._writing:
+            content = await asyncio.to_thread(pack_snapshot, state, edge)
+            head = await asyncio.to_thread(sign_head, state, content, block, self._identity)
+            # A large state is written less often, so that its cost for each transaction stays small.
+            self.work_max = self._pace.snapshot_work + len(content) // WORK_BYTES
+            await self._records.add(state.height, head, content)
+
+
+# Keeps the large results that members have posted, and lends each to the node that pays for it.
+
+
+def keep_posted(node: Node, before: State, produced: Produced, batch: Sequence[AuthenticatedTx], turn: Turn) -> None:
+    """The state drops the parts with the last one, so they are gathered from the state `before` and the block."""
+    gathered: dict[NodeId, tuple[bytes, ...]] = {}
+    for reply, tx in zip(produced.replies, batch, strict=True):
+        part = tx.value
+        if not isinstance(part, PostResultPart) or not reply.fresh or reply.answer.status != Status.OK:
+            continue
+        earlier = gathered.get(tx.signer, get_uploaded_parts(before, tx.signer, part.agreement)) if part.offset else ()
+        gathered[tx.signer] = (*earlier, part.data)
+        for blob in (
+            () if part.left_bytes else filter(None, split_result_and_log(gathered[tx.signer], part.result_bytes))
+        ):
+            key = produced.state.escrows[part.agreement].agreement.node + blob_digest(blob)
+            turn.blobs.append(blob)
+            turn.save(LENT, key, part.agreement)
+            node.expiry_index.use([(LENT, key)], node.expiry_index.usual_days)
+
+
+def is_lent(node: Node, peer: NodeId, digest: Digest) -> bool:
+    return node.ports.store.load(LENT, peer + digest) is not None

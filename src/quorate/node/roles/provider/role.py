@@ -8,7 +8,7 @@ import contextlib
 import logging
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
@@ -22,6 +22,7 @@ from quorate.jobs.member.state import LeaseStage, WindowsDuringRelay, brief_of
 from quorate.jobs.member.statements import build_idle_cancel_ack, build_own_claim
 from quorate.market.asks.answers import Seller
 from quorate.messaging.envelopes import Message
+from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.messaging.registry import VALUES, event_type
 from quorate.model.assignment import Assignment, Brief, CancelOrder
 from quorate.model.claim import INLINE_BYTES_MAX, Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
@@ -35,6 +36,7 @@ from quorate.model.node_departure import Obligations
 from quorate.model.node_problems import NodeProblem
 from quorate.model.offer import FunctionOffer, Offer
 from quorate.model.settlement import Settlement
+from quorate.model.signature import Stamp
 from quorate.model.signed_statements import Proven, Signed
 from quorate.model.transaction import (
     POSTED_RESULT_BYTES_MAX,
@@ -48,7 +50,7 @@ from quorate.model.transaction import (
     Present,
     Settle,
 )
-from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.units import MIB, Digest, Millis, NodeId
 from quorate.node.fault_log import ends_node
 from quorate.node.kept_results import answer_requester
 from quorate.node.loop_turn import Turn
@@ -66,7 +68,6 @@ from quorate.node.roles.provider.job_heartbeats import JobHeartbeats
 from quorate.node.roles.provider.lease_spans import LeaseSpans
 from quorate.node.roles.provider.lease_storage import LEASE, lost_reveals, uncounted_rows
 from quorate.node.roles.provider.offer_publisher import OfferPublisher
-from quorate.node.roles.provider.pending_briefs import Briefs, HeldBrief
 from quorate.node.roles.provider.proof_queue import ProofQueue
 from quorate.node.roles.provider.result_uploads import ResultUploads
 from quorate.node.roles.provider.reveal_routes import RevealRoutes
@@ -84,6 +85,12 @@ log = logging.getLogger("quorate.node")
 Plugin = TypeVar("Plugin", bound=ProviderPlugin)
 
 RUNTIMES_LOOK_S = 0.5
+
+BRIEF_BYTES_MAX = 32 * MIB
+"""All briefs together. It must exceed the largest envelope, because all briefs of an envelope are read before its
+assignments."""
+WAITS_MS = 60_000
+"""A requester's node repeats the brief with each assignment, so a brief is not needed for long."""
 
 
 class Provider(Role):
@@ -544,3 +551,48 @@ class Provider(Role):
                 self.leases.step(opened.agreement, WindowsDuringRelay(opened), turn)
             else:
                 self.leases.step(opened.agreement, opened, turn)
+
+
+class HeldBrief(NamedTuple):
+    """A brief whose assignment has not come yet, and the stamps that came with it."""
+
+    body: bytes
+    stamps: tuple[Stamp, ...]
+    came_ms: Millis
+
+
+def _bytes_of(brief: HeldBrief) -> int:
+    return len(brief.body) + sum(len(stamp.signature) for stamp in brief.stamps)
+
+
+class Briefs:
+    """Briefs that wait at a provider for their assignments. Mostly both come in one envelope.
+
+    By sender and agreement. Who sends many loses its own first.
+    """
+
+    def __init__(self) -> None:
+        self._held: FairShareCache[NodeId, tuple[NodeId, Digest], HeldBrief] = FairShareCache(
+            BRIEF_BYTES_MAX, _bytes_of
+        )
+
+    @property
+    def size(self) -> int:
+        """How many bytes are held."""
+        return self._held.size
+
+    def hold(self, sender: NodeId, agreement: Digest, brief: HeldBrief) -> None:
+        self._held.pop((sender, agreement))  # so that the oldest ones stay first
+        self._held.put(sender, (sender, agreement), brief)
+
+    def take(self, sender: NodeId, agreement: Digest) -> HeldBrief | None:
+        return self._held.pop((sender, agreement))
+
+    def forget_old(self, now: Millis) -> Millis | None:
+        """Forgets the briefs that waited too long. Returns when to call it again, or None if no brief is left."""
+        while oldest := next(self._held.items(), None):
+            key, brief = oldest
+            if brief.came_ms + WAITS_MS > now:
+                return Millis(brief.came_ms + WAITS_MS)
+            self._held.pop(key)
+        return None

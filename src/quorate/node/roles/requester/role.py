@@ -6,7 +6,9 @@ for comes through `job_handler.py`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -17,9 +19,11 @@ from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.jobs.decoded_bodies import settlement_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.requester import lifecycle
+from quorate.jobs.requester.rounds import postpone_deadlines
 from quorate.jobs.requester.state import (
     JobEvent,
     JobState,
+    JobStep,
     Opened,
     Returned,
     Stage,
@@ -46,12 +50,12 @@ from quorate.model.preemption import Stopping
 from quorate.model.settlement import Settlement
 from quorate.model.signed_statements import Hello, Proven, Signed
 from quorate.model.transaction import Answer, AskContract, Cancel, OpenEscrow, Standing
-from quorate.model.units import Digest, JobId, NodeId
+from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.node.bandwidth import cap_of_results
 from quorate.node.blob_fetcher import FetchLimits
 from quorate.node.friends import Friends
 from quorate.node.loop_turn import Turn
-from quorate.node.node import Node
+from quorate.node.node import STALL_MS, Node
 from quorate.node.plugins import ContractPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
 from quorate.node.roles.provider.dependencies import ProviderResources
@@ -72,11 +76,9 @@ from quorate.node.roles.requester.inline_blobs import InlineBlobs
 from quorate.node.roles.requester.job_copies import JobCopies
 from quorate.node.roles.requester.job_event_recorder import JobEventRecorder
 from quorate.node.roles.requester.job_history import JobHistory, listing
-from quorate.node.roles.requester.job_waiters import Waiting
 from quorate.node.roles.requester.juries import Juries
 from quorate.node.roles.requester.live_logs import LiveJobs
 from quorate.node.roles.requester.local_jobs import OwnWorkers
-from quorate.node.roles.requester.own_delays import OwnDelays
 from quorate.node.roles.requester.policy_enforcement import PolicyEnforcement
 from quorate.node.roles.requester.proof_checks import ProofChecks
 from quorate.node.roles.requester.result_fetcher import LargeResults
@@ -91,6 +93,9 @@ FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening
 
 HALTED_AFTER_MS = 40_000
 """Longer than the longest pause between two requests for offers, so that one lost request is not a problem."""
+
+Reached = Callable[[JobState], bool]
+"""Whether a job has reached the stage. It must stay true once it is true."""
 
 
 class Requester(Role):
@@ -500,3 +505,91 @@ class Requester(Role):
         self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
         self.offers.keep_for_job(event.panel.roster if event.panel else state.roster)
         self.jobs.step(job_id, Opened(event, proven, signed), turn)
+
+
+class _Waiter:
+    """One waiting caller, and its jobs that have not reached the stage."""
+
+    def __init__(self, reached: Reached, jobs: Iterable[JobId], missing: int) -> None:
+        self.reached = reached
+        self.jobs = set(jobs)
+        self.missing = missing
+        self.enough: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+
+class Waiting:
+    """Lets a caller wait until jobs reach a stage. A caller is woken once, when enough of its jobs have reached it:
+    not once for each of a thousand jobs.
+
+    The waiting callers of one node, by job.
+    """
+
+    def __init__(self) -> None:
+        self._by_job: dict[JobId, set[_Waiter]] = {}
+
+    def changed(self, state: JobState) -> None:
+        for waiter in tuple(self._by_job.get(state.job_id, ())):
+            if waiter.reached(state):
+                self._leave(waiter, state.job_id)
+                waiter.jobs.discard(state.job_id)
+                waiter.missing -= 1
+                if waiter.missing <= 0 and not waiter.enough.done():
+                    waiter.enough.set_result(None)
+
+    async def until(self, reached: Reached, jobs: Iterable[JobId], *, least: int, timeout_ms: int) -> None:
+        """Returns when at least `least` of `jobs` have reached the stage, or the time is up. Pass only jobs that have
+        not reached it yet."""
+        waiter = _Waiter(reached, jobs, least)
+        if waiter.missing <= 0 or timeout_ms <= 0:
+            return
+        for job in waiter.jobs:
+            self._by_job.setdefault(job, set()).add(waiter)
+        try:
+            await asyncio.wait([waiter.enough], timeout=timeout_ms / 1000)
+        finally:
+            for job in waiter.jobs:
+                self._leave(waiter, job)
+
+    def _leave(self, waiter: _Waiter, job: JobId) -> None:
+        there = self._by_job[job]
+        there.discard(waiter)
+        if not there:
+            del self._by_job[job]
+
+
+@dataclass
+class _Close:
+    """A RoundClose leaves only after its save, and has no `sent_ms` until then."""
+
+    sent_ms: Millis | None = None
+
+
+class OwnDelays:
+    """Keeps a stall of this node's disk or process from using up the time that members have to reveal and deliver."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._closes: dict[bytes, _Close] = {}
+
+    def note_state(self, state: JobState, turn: Turn) -> None:
+        if state.stage != "opening":
+            turn.drop(self._closes, state.job_id)
+        elif state.job_id not in self._closes:
+            close = _Close()
+            turn.put(self._closes, state.job_id, close)
+            turn.after.append(partial(self._note_sent, close))
+
+    def _note_sent(self, close: _Close) -> None:
+        close.sent_ms = self._node.now()
+
+    def step(self, state: JobState, event: JobEvent, now: Millis) -> JobStep:
+        """Advance the job. Before a timer applies, give the members back the time that this node has lost."""
+        if isinstance(event, Tick) and state.stage in ("opening", "delivering"):
+            late_ms = now - (lifecycle.deadline(state) or now)
+            # After a pause, the node also needs a moment to read what has arrived meanwhile.
+            lost_ms = late_ms + STALL_MS if late_ms > STALL_MS else 0
+            if close := self._closes.get(state.job_id):
+                lost_ms = max(lost_ms, (close.sent_ms or now) - state.current.closed_ms)
+            if lost_ms:
+                state = postpone_deadlines(state, lost_ms, now)
+        return lifecycle.step(state, event, now)
