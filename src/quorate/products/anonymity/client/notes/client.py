@@ -15,11 +15,12 @@ from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.client.payments.money import VALID_MS, account_named
 from quorate.client.wall_clock import now_ms
-from quorate.crypto.digests import KEY_BYTES, value_digest
-from quorate.crypto.signing import RandomBytes
+from quorate.crypto.digests import KEY_BYTES, digest, value_digest
+from quorate.crypto.signing import Identity, RandomBytes
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import own_registration, signed_order
 from quorate.model.codec import decode
+from quorate.model.identity import Suite
 from quorate.model.job import Job
 from quorate.model.money import MoneyOrder
 from quorate.model.network import Genesis
@@ -38,7 +39,7 @@ from quorate.model.note import (
 )
 from quorate.model.service_receipt import RecordProof
 from quorate.model.ticket import AMOUNTS_MICRO
-from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, MicroCredits, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import notes as note_endpoints
 from quorate.products.anonymity.client.notes.files import (
@@ -49,7 +50,6 @@ from quorate.products.anonymity.client.notes.files import (
     mark_payouts,
     note_folders,
 )
-from quorate.products.anonymity.client.notes.payouts import derive_payout_secret, save_payout_notes
 from quorate.products.anonymity.client.notes.trees import (
     LAG_TRIES,
     LAG_WAIT_S,
@@ -450,3 +450,37 @@ def _money(amount_micro: int) -> NoteKind:
 
 def _amount(folder: NoteFolder) -> int:
     return folder.note.kind.amount_micro
+
+
+# Finds the notes that the ledger has made from a provider's earnings (docs/spec/notes.md). Their secret is derived
+# from the provider's identity, so every backup has it, however old.
+
+
+def derive_payout_secret(identity: Identity, network: Digest, kind: NoteKind) -> bytes:
+    """Return the secret of all payouts in one tree. With one secret for two trees, notes at the same position would
+    have the same nullifier, which would reveal their owner.
+    """
+    return digest("payout note", identity.seed_for("payout notes"), network, value_digest(kind))
+
+
+def save_payout_notes(keyring: Keyring, identity: Identity, genesis: Genesis, tree: LoadedTree, suite: Suite) -> None:
+    """Give each payout of `identity` in `tree` a folder, unless it has one. Raise BadCommitment if the leaves are not
+    those of the proven root.
+
+    A note is dated when it is found, so that it never seems older, and so better hidden, than it is.
+    """
+    kind = tree.newest.kind
+    secret = derive_payout_secret(identity, value_digest(genesis), kind)
+    leaf = notes.compute_leaf(notes.system_of(genesis), secret)
+    folders = {
+        position: NoteFolder(keyring.folder / FOLDER / digest("payout name", secret, position.to_bytes(4))[:8].hex())
+        for position, other in enumerate(tree.leaves)
+        if other == leaf
+    }
+    new = [position for position, folder in folders.items() if not folder.has("note.key")]
+    if new:
+        proven_nullifier(genesis, tree, notes.NotePlace(secret, new[0], tree.leaves))  # one path checks all leaves
+        mark_payouts(keyring)
+    for position in new:
+        folders[position].mark("seen")
+        folders[position].save(OwnNote(kind, suite, secret, leaf, now_ms(), position))
