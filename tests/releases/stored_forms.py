@@ -20,7 +20,7 @@ ROWS = {
     "bidding": "market.asks.bidder:Bidding",
     "booking": "node.roles.provider.selling.reservations:Booked",
     "calendar": "node.retention.expiry_index:CalendarPage",
-    "call": "products.clauses.witness.approver:_Call",
+    "call": "products.clauses.witness.log_follower:_Call",
     "case": "products.clauses.rules.case_state:CaseState",
     "channel_debt": "node.roles.provider.selling.channels:EndedDebt",
     "clock_mark": "node.roles.ledger.clock_guard:_Mark",

@@ -2,22 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
 from quorate.client.client import Client
 from quorate.crypto.signing import Identity
+from quorate.errors import DiskFull
 from quorate.model.anchor import Anchored
 from quorate.model.identity import KeyBundle
 from quorate.node.trust_store import TrustStore
-from quorate.ports import Clock, Folder, Store
-from quorate.products.clauses.agent.journal import AgentJournal
+from quorate.ports import Clock, Folder, Row, Store
 from quorate.products.clauses.audit.attachments import LogFiles
-from quorate.products.clauses.rules.log_entries import entry_of
+from quorate.products.clauses.rules.log_entries import Entry, entry_bytes, entry_of
 from quorate.texts.signed import Resolver
 
 LEAP_MS = 300_000
 """Clocks that differ by more do not just drift."""
+
+log = logging.getLogger("quorate.agent")
+
+ENTRIES, SIZE = "entry", "entries"
+FULL_DISK_AGAIN_S = 2.0
 
 
 class AgentContext:
@@ -69,3 +76,92 @@ class AgentContext:
 
     def _last_entry_ms(self) -> int:
         return entry_of(self.journal.entry(self.journal.size - 1)).at_ms if self.journal.size else 0
+
+
+class AgentJournal:
+    """Saves entries in one transaction with the rows that they tell of. The log takes the entries from here, in
+    order.
+
+    The place of an entry here is its index in the log. `size` counts the entries that are on the disk.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self.size = self._next = int.from_bytes(store.load(SIZE, b"size") or b"")
+        self._rows: dict[tuple[str, bytes], Row] = {}
+        self._saving: dict[tuple[str, bytes], Row] = {}
+        self._turns_begun = self._turns_saved = 0
+        self._has_work = asyncio.Event()
+        self._saved = asyncio.Event()
+
+    def add(self, entries: Sequence[Entry] = (), rows: Iterable[Row] = ()) -> range:
+        """Returns the indexes of the entries. All that is added between two awaits is saved together, or not at all.
+        Await `saved` before you tell anybody of it."""
+        places = range(self._next, self._next + len(entries))
+        made = [Row(ENTRIES, _key(place), entry_bytes(entry)) for place, entry in zip(places, entries, strict=True)]
+        self._rows.update({(row.kind, row.key): row for row in (*made, *rows)})
+        self._next = places.stop
+        self._has_work.set()
+        return places
+
+    async def saved(self) -> None:
+        """Returns when all that was added until now would survive a power cut."""
+        turn = self._turns_begun + bool(self._rows)
+        while self._turns_saved < turn:
+            await self._saved.wait()
+
+    async def record(self, entries: Sequence[Entry] = (), rows: Iterable[Row] = ()) -> range:
+        places = self.add(entries, rows)
+        await self.saved()
+        return places
+
+    async def grown(self, size: int) -> None:
+        """Returns when more than `size` entries are on the disk."""
+        while self.size <= size:
+            await self._saved.wait()
+
+    def read(self, start: int, limit: int) -> list[bytes]:
+        """The saved entries from index `start` on."""
+        found = self._store.scan(ENTRIES, after=_key(start - 1) if start else b"", limit=limit)
+        return [entry for _, entry in found]
+
+    def entry(self, place: int) -> bytes:
+        found = self.load(ENTRIES, _key(place))
+        assert found is not None, "an entry is never removed"
+        return found
+
+    def load(self, kind: str, key: bytes) -> bytes | None:
+        """The newest value of a row, also if it is not saved yet."""
+        row = self._rows.get((kind, key)) or self._saving.get((kind, key))
+        return row.value if row else self._store.load(kind, key)
+
+    async def keep_saving(self) -> None:
+        """One save at a time: a later entry must never reach the disk without the earlier ones."""
+        while True:
+            await self._has_work.wait()
+            self._has_work.clear()
+            if not self._rows:
+                continue
+            self._saving = self._rows
+            size = self._next
+            self._rows = {}
+            self._turns_begun += 1
+            await self._save([*self._saving.values(), Row(SIZE, b"size", _key(size))])
+            self._saving = {}
+            self.size = size
+            self._turns_saved = self._turns_begun
+            saved = self._saved
+            self._saved = asyncio.Event()
+            saved.set()
+
+    async def _save(self, rows: Sequence[Row]) -> None:
+        while True:
+            try:
+                return await self._store.save(rows)
+            except DiskFull:
+                log.warning("the disk is full; the agent is waiting for free space")
+                await asyncio.sleep(FULL_DISK_AGAIN_S)
+
+
+def _key(place: int) -> bytes:
+    return place.to_bytes(8)
