@@ -12,7 +12,7 @@ from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.errors import MalformedBytes
 from quorate.execute.functions.catalogue import catalogue
-from quorate.products.models.cli.inputs import given_input
+from quorate.products.models.cli.run import given_input
 from quorate.products.models.client.choice import best_sold
 from quorate.products.models.client.tasks import plan_of
 from quorate.products.models.client.tasks.plan import mono_wav

@@ -11,9 +11,8 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import foreground
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes
 from quorate.execute.functions.catalogue import catalogue
-from quorate.products.models.cli.options import arguments_of, terms_of
 from quorate.products.models.cli.out_file import OutFile
-from quorate.products.models.cli.run import runner_for
+from quorate.products.models.cli.run import arguments_of, runner_for, terms_of
 from quorate.products.models.client.answers import Answer
 from quorate.products.models.client.tasks import plan_of
 from quorate.products.models.client.terms import draft_of

@@ -9,7 +9,7 @@ from tests.support.catalogue_models import converted
 
 from quorate.errors import InvalidField
 from quorate.execute.functions.catalogue import catalogue
-from quorate.products.models.client.openai_api.token_ids import decode_texts
+from quorate.products.models.client.openai_api.embeddings import decode_texts
 from quorate.products.models.client.tasks import plan_of, token_counts
 from quorate_models.bert import Embedder
 from quorate_models.chat import Chat

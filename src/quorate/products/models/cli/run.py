@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
+import os
+import re
 import sys
 import time
 from collections.abc import Sequence
@@ -11,6 +13,7 @@ from importlib.metadata import entry_points
 
 from msgspec.structs import asdict
 
+from quorate.cli.jobs import job_draft
 from quorate.cli.jobs.explain_output import print_quote, print_short_quote
 from quorate.cli.jobs.job_draft import operators_of
 from quorate.cli.jobs.quote import fitted_soon, print_quote_of
@@ -19,16 +22,25 @@ from quorate.cli.jobs.run import submit_draft
 from quorate.cli.jobs.run_summary import is_favour
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions, ResultOptions, per_mille
-from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal import foreground, render, standard_input
 from quorate.client.client import Client
 from quorate.client.drafting.defaults import SMALL_QUORUM
-from quorate.errors import CannotRunHere, CohortTooLarge, ContradictoryOptions, QuorateError, TooLarge
+from quorate.errors import (
+    CannotRunHere,
+    CohortTooLarge,
+    ContradictoryOptions,
+    InvalidField,
+    QuorateError,
+    TooLarge,
+    UnreadableFile,
+)
 from quorate.execute.functions.catalogue import CatalogueModel, catalogue, converted_folder, models_of
+from quorate.files.saved_text import Saved, name_of, read_text
 from quorate.market.amount_formatting import in_credits
 from quorate.model.demands import OTHER_BUILD
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.units import MIB
 from quorate.products.models.cli import output as shown
-from quorate.products.models.cli.inputs import given_input
-from quorate.products.models.cli.options import arguments_of, terms_of
 from quorate.products.models.cli.out_file import OutFile
 from quorate.products.models.client.answers import Answer
 from quorate.products.models.client.choice import best_sold, resolve_model, sellers
@@ -36,10 +48,27 @@ from quorate.products.models.client.precision import list_models, narrow_sellers
 from quorate.products.models.client.purchase import Purchase, in_terms_of_whole, name_memory_need
 from quorate.products.models.client.spool import SpooledParts
 from quorate.products.models.client.tasks import plan_of
-from quorate.products.models.client.tasks.chat import has_schema
+from quorate.products.models.client.tasks.chat import SCHEMA, has_schema
 from quorate.products.models.client.tasks.plan import Piece, Plan
 from quorate.products.models.client.terms import Terms, draft_of
+from quorate.scripts.job_files import placed
+from quorate.scripts.request import RunRequest
 from quorate.verify.methods import method_of
+
+MEDIA = {"transcribe": "recording", "classify-image": "photo"}
+_FILE_NAME = re.compile(r"\S+\.(txt|md|csv|json|html?|pdf|docx?|rst|srt)|[.~]*/\S+", re.IGNORECASE)
+_ARGUMENT = re.compile(r"[a-z_]{2,}=\S+")
+
+HONOURED = frozenset(
+    (
+        *("file", "input", "arg", "seed", "name", "label", "privacy", "public", "private", "metadata", "allow"),
+        *("operators", "region", "no_ray", "away", "replication", "proof", "threshold", "one_in"),
+        *("hours", "run_seconds", "memory_mib", "fuel", "output_kib"),
+        *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units"),
+        *("match_seconds", "transfer_seconds", "verify_seconds", "budget", "buy", "price", "bid_seconds"),
+    )
+)
+"""Any other is refused, also one that is added later."""
 
 
 def runner_for(name: str, options: JobOptions, here: bool) -> ModelRunner | None:
@@ -216,3 +245,119 @@ async def _print_quote(
         render.say_field("", "the price covers all chunks; the odds and alternatives are for one chunk")
     (print_quote if details else print_short_quote)(total, as_friend=is_favour(draft))
     return 0
+
+
+def given_input(task: str, words: Sequence[str], options: JobOptions) -> Saved:
+    """Find the input of a model among the words, --file, --input and standard input. Nothing that was given is
+    ignored.
+
+    The file of a recording or a photo, or else the text itself.
+    """
+    if misplaced := [word for word in words if _ARGUMENT.fullmatch(word) and not os.path.exists(word)]:
+        raise InvalidField(
+            f"{misplaced[0]} looks like a model argument, but would be treated as input",
+            field="arguments",
+            fix=f"pass --arg {misplaced[0]}",
+        )
+    named = [word for word in words if task in MEDIA or _names_file(word, is_alone=len(words) == 1)]
+    typed = [word for word in words if word not in named]
+    paths = [*named, *(str(placed(file)[1]) for file in options.file), *map(str, filter(None, [options.input]))]
+    # A loop such as `ls | while read` shares its pipe with each command that it names a file to.
+    if "-" not in paths and (task == "chat" or not paths) and _has_standard_input(may_be_empty=not (paths or typed)):
+        paths.append("-")
+    sources: list[Saved] = [sys.stdin.buffer if path == "-" else path for path in paths]
+    what = MEDIA.get(task, "text")
+    if not sources and not typed:
+        raise InvalidField(f"no {what} was passed to the model", field="input", fix="pass its file, or add < FILE")
+    if task == "chat":
+        return _prompt(" ".join(typed), sources)
+    if len(sources) + bool(typed) > 1:
+        first, second, *_ = *(repr(word[:30]) for word in typed[:1]), *map(name_of, sources)
+        fix = "run the model once for each input; pass model arguments as --arg NAME=VALUE"
+        raise ContradictoryOptions(
+            f"the model takes one {what}, but got both {first} and {second}", field="input", fix=fix
+        )
+    if typed:
+        return ("\n" if task == "embed" else " ").join(typed)
+    return sources[0] if task in MEDIA else _text(sources[0])
+
+
+def _names_file(word: str, is_alone: bool) -> bool:
+    """A mistyped name must not be translated, and a word of an unquoted question must not send a file."""
+    if word == "-":
+        return is_alone
+    if os.path.isfile(word):
+        return is_alone or "." in word or "/" in word
+    return bool(_FILE_NAME.fullmatch(word))
+
+
+def _has_standard_input(may_be_empty: bool) -> bool:
+    if not standard_input.is_redirected():
+        return False
+    return may_be_empty or bool(sys.stdin.buffer.peek(1))  # type: ignore[union-attr]
+
+
+def _text(source: Saved) -> str:
+    text = read_text(source, "input", INPUT_BYTES_MAX, "send it in parts")
+    if "\0" in text or text.startswith(("%PDF-", "{\\rtf")):
+        raise UnreadableFile(
+            f"{name_of(source)} is not plain text", field="input", fix="save it as plain text in UTF-8"
+        )
+    return text
+
+
+def _prompt(question: str, sources: Sequence[Saved]) -> str:
+    """The question comes last, where small models heed it best."""
+    parts = []
+    for source in sources:
+        if not (text := _text(source).strip("\n")):
+            raise UnreadableFile(f"{name_of(source)} is empty", field="input", fix="check that it is the right file")
+        parts.append(f"{os.path.basename(name_of(source))}:\n{text}" if len(sources) > 1 else text)
+    return "\n\n".join(filter(None, (*parts, question)))
+
+
+def terms_of(model: CatalogueModel, options: JobOptions, key: str) -> Terms:
+    """Turn the options of a job into the terms of a model's pieces, and refuse those that cannot be honoured."""
+    _refuse_unused(model, options)
+    job_draft.refuse_contradictions(options)
+    each = dataclasses.replace(options, budget=None)
+    return Terms(
+        budget_micro=job_draft.budget_of(options.budget),
+        key=key,
+        public=not job_draft.tier_asked(options).wraps_keys,
+        limits=job_draft.limits_of(options),
+        drafted=lambda builder: job_draft.with_options(builder, each, RunRequest(program=model.name)),
+    )
+
+
+def arguments_of(options: JobOptions) -> tuple[str, ...]:
+    words = tuple(map(_read_schema_file, options.arg))
+    return words if options.seed is None else (*words, f"seed={options.seed}")
+
+
+def _read_schema_file(word: str) -> str:
+    """Replaces `schema=FILE` by the text of the file. A value that begins with a brace is the schema itself."""
+    value = word.removeprefix(SCHEMA)
+    if value in (word, "") or value.lstrip().startswith("{"):
+        return word
+    return SCHEMA + read_text(value, "schema", MIB, "use a smaller schema")
+
+
+def _refuse_unused(model: CatalogueModel, options: JobOptions) -> None:
+    given = (one.name for one in dataclasses.fields(options) if getattr(options, one.name) != one.default)
+    for name in given:
+        if name not in HONOURED:
+            fix = "pass the input with --file" if name in ("dir", "data", "array") else "omit the option"
+            raise ContradictoryOptions(
+                f"{model.name} does not support --{name.strip('_').replace('_', '-')}",
+                field=name.strip("_").replace("_", "-"),
+                fix=fix,
+            )
+    tier = job_draft.tier_asked(options)
+    for name, is_refused in (
+        ("buy", options.buy in ("stoppable", "reserved")),
+        ("privacy", tier.is_joint or tier.is_split),
+    ):
+        if is_refused:
+            said = f"{model.name} cannot run with --{name} {getattr(options, name)}"
+            raise ContradictoryOptions(said, field=name, fix="omit the option")

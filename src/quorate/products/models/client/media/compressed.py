@@ -6,6 +6,7 @@ from __future__ import annotations
 import itertools
 import math
 import os
+import zlib
 from collections import deque
 from collections.abc import Iterator, Sequence
 from types import SimpleNamespace
@@ -16,7 +17,7 @@ import numpy as np
 from av.container import InputContainer
 
 from quorate.errors import UnreadableFile
-from quorate.products.models.client.media import joins, ogg, samples, tags
+from quorate.products.models.client.media import joins, samples, tags
 
 CONTAINERS = "aac,ac3,aiff,amr,ape,asf,au,avi,caf,eac3,flac,flv,matroska,mov,mp3,mpeg,mpegts,nistsphere,ogg,w64,wav,wv"
 """Playlists are left out: they would open other files and addresses."""
@@ -31,6 +32,10 @@ FLAC_JITTER_S = 0.001
 MP3_TAGS = (b"ID3", b"TAG", b"LYRICS")
 PACKETS_KEPT = 50
 BLOCK_OVERHEAD_BYTES = 24
+
+HEADER_BYTES = 27
+CHECKSUM = slice(22, 26)
+REVERSED_BITS = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 
 
 def blocks_of(file: IO[bytes], name: str, warnings: list[str]) -> Iterator[samples.Block]:
@@ -79,7 +84,7 @@ def _require_whole(file: IO[bytes], name: str, warnings: list[str]) -> None:
             end_s = max(end_s, ((packet.pts or 0) + ticks) * ticks_s.get(packet.stream_index, 0))
             samples.require_length(name, end_s - start_s)
     if kind == "ogg":
-        ogg.require_whole(file, name)
+        _require_whole_ogg(file, name)
     elif kind == "flac":  # FFmpeg would decode a second one with the format of the first
         joins.require_none_after(file, name, first_place)
     elif last_place:
@@ -178,3 +183,23 @@ def _blocks(frames: Iterator[av.AudioFrame]) -> Iterator[samples.Block]:
         converter = av.AudioResampler(format="flt", frame_size=samples.BLOCK_FRAMES)
         for block in itertools.chain.from_iterable(map(converter.resample, itertools.chain(alike, [None]))):
             yield samples.Block(block.sample_rate, block.to_ndarray().astype(np.float32).reshape(block.samples, -1))
+
+
+def _require_whole_ogg(file: IO[bytes], name: str) -> None:
+    """Check the pages of an Ogg file. FFmpeg skips a bad page, and near the end that leaves no gap in time."""
+    size_bytes = file.seek(0, os.SEEK_END)
+    place = file.seek(tags.after_id3(file, 0))
+    while (head := file.read(HEADER_BYTES)).startswith(b"OggS"):
+        lengths = file.read(head[-1])
+        if not _is_intact(head + lengths + file.read(sum(lengths))):
+            break
+        place = file.tell()
+    if head.startswith(b"OggS") or size_bytes - tags.after_id3(file, place) > tags.TRAILER_BYTES_MAX:
+        raise samples.damaged(name, f"it ends abruptly at byte {place:,} of {size_bytes:,}")
+
+
+def _is_intact(page: bytes) -> bool:
+    """Ogg's checksum is zlib's, with the bits in reverse order and not inverted."""
+    mirrored = bytearray(page.translate(REVERSED_BITS))
+    declared, mirrored[CHECKSUM] = int.from_bytes(mirrored[CHECKSUM]), bytes(4)
+    return declared == zlib.crc32(mirrored, 0xFFFFFFFF) ^ 0xFFFFFFFF
