@@ -18,7 +18,7 @@ from quorate.dashboard.sign_in import BrowserSession
 from quorate.products.requests.client import held_checks
 from quorate.products.requests.client.answer_files import open_answer
 from quorate.products.requests.client.record import read_record
-from quorate.products.requests.dashboard import previews
+from quorate.products.requests.dashboard import review
 from quorate.products.requests.dashboard.review import COMMAND, build_review_app
 from quorate.publishing.signing_key import load_signing_key
 
@@ -225,7 +225,7 @@ async def test_the_owner_rewords_the_reason_of_a_second_checker(make_scene):
 
 
 async def test_rows_that_do_not_fit_are_announced_and_flagged_rows_stay(make_scene, monkeypatch):
-    monkeypatch.setattr(previews, "CELLS_MAX", 6)
+    monkeypatch.setattr(review, "CELLS_MAX", 6)
     http = await sign_in(make_scene().held)
     shown = words((await http.get("/")).text, "file-1")
     assert "1 group count 3 b Flagged: 3" in shown
