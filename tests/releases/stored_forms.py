@@ -65,7 +65,7 @@ OTHERS = {
     "tariff": "node.roles.provider.selling.prices:_Saved",
     "service body": "products.services.node.host.stored_bodies:_BodyRow",
     "service history": "products.services.node.host.history:_Outline",
-    "service lost terms": "products.services.node.host.lost_terms:_LastLost",
+    "service lost terms": "products.services.node.host.service_host:_LastLost",
     "service replication": "products.services.node.host.replication:_Saved",
     "client/data": "client.keys.keyring:DataKeys",
     "client/maps": "client.functions.map_journal:JournalEntry",

@@ -15,8 +15,7 @@ from quorate.hosting.head_chain import build_first_head
 from quorate.model.service import NO_BILLS, ServiceRecord, ServiceSeat, ServiceTerms
 from quorate.model.service_bill import MemberTally
 from quorate.model.units import HOUR_MS, MIB
-from quorate.products.services.rules.autoscaler import LoadSample, recent, wanted_copies
-from quorate.products.services.rules.billing import LOOK_MS, QUARREL_MS, BillWatch
+from quorate.products.services.rules.billing import LOOK_MS, QUARREL_MS, BillWatch, LoadSample, recent, wanted_copies
 
 MEMBERS: list[Any] = [bytes([number]) * 32 for number in range(12)]
 SEATS = tuple(made(ServiceSeat, member=one) for one in MEMBERS)

@@ -22,7 +22,7 @@ from quorate.model.service_slot import SeatSignature, SignedDraftResult
 from quorate.model.units import MIB, NodeId
 from quorate.model.wheel_lock import Wheel
 from quorate.node.roles.provider import wheels
-from quorate.products.services.node.host import decided_ends, hosted_service, service_packages
+from quorate.products.services.node.host import hosted_service, replica, service_host
 from quorate.products.services.node.host.chunk_store import DraftChunks
 from quorate.products.services.rules import draft_rules
 
@@ -31,7 +31,7 @@ pytestmark = pytest.mark.slow
 
 def test_a_draft_ends_at_its_budget_and_the_other_messages_run_later(monkeypatch: pytest.MonkeyPatch) -> None:
     script = AppScript.install(monkeypatch)
-    monkeypatch.setattr(decided_ends, "DRAFT_BYTES", 1)
+    monkeypatch.setattr(replica, "DRAFT_BYTES", 1)
 
     async def story(world: World) -> None:
         service = await opened(world, **NATIVE)
@@ -84,8 +84,8 @@ def test_a_member_keeps_and_lends_packages_and_spares_a_low_disk(
     monkeypatch.setattr(hosted_service, "ASLEEP_MS", 1_000)
     monkeypatch.setattr(wheels, "download", download)
     monkeypatch.setattr(wheels, "PEERS_ASKED_MAX", 3)
-    monkeypatch.setattr(service_packages, "file_range", read_range)
-    monkeypatch.setattr(service_packages, "read_lock", lambda *_: EnvironmentLock(conda=(), wheels=(wheel,)))
+    monkeypatch.setattr(service_host, "file_range", read_range)
+    monkeypatch.setattr(service_host, "read_lock", lambda *_: EnvironmentLock(conda=(), wheels=(wheel,)))
 
     async def story(world: World) -> None:
         service = await opened(world, **NATIVE)
@@ -98,11 +98,11 @@ def test_a_member_keeps_and_lends_packages_and_spares_a_low_disk(
         assert kept.program.runner in tried
         assert service.kept(other).program.runner.closings == 0
 
-        await service_packages.build_supply(member.node, lambda: kept.record).elsewhere(bytes(32), 5, tmp_path / "a")
+        await service_host.build_supply(member.node, lambda: kept.record).elsewhere(bytes(32), 5, tmp_path / "a")
         assert set(asked) == set(kept.record.members) - {member.node_id}
         services, files = {kept.record.service: kept}, PackageFiles(tmp_path)
         asks = ((other.node_id, wheel.sha256), (other.node_id, b"x" * 32), (bytes(32), wheel.sha256))
-        lent = [await service_packages.lend_to_member(services, files, *ask, 0, 5) for ask in asks]
+        lent = [await service_host.lend_to_member(services, files, *ask, 0, 5) for ask in asks]
         assert lent == [b"wheel", None, None]
 
         member.node.disk.lack = "the disk is nearly full"

@@ -4,16 +4,18 @@ dispatches messages to them, and removes those that it has left."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from quorate.crypto.wrapping import SealKey
-from quorate.errors import NoNetwork
+from quorate.errors import NoNetwork, QuorateError
+from quorate.execute.packages.file_store import PackageFiles
 from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.messaging.envelopes import Message
 from quorate.model.codec import V, decode
@@ -38,19 +40,21 @@ from quorate.model.service_traffic import AskTraffic
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node
+from quorate.node.organisation_caps import PREPARING, OrganisationCaps
+from quorate.node.package_transfer import file_range
 from quorate.node.plugins import LocalWorkers, ProviderPlugin
+from quorate.node.roles.provider.wheels import borrow_package
 from quorate.node.rows import pack, unpack
 from quorate.products.services.node.host.billing import ServiceBills
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService, MakeRunner
 from quorate.products.services.node.host.inter_service_messages import InterServiceMessages
-from quorate.products.services.node.host.lost_terms import LostTerms
 from quorate.products.services.node.host.reads import MemberReading
 from quorate.products.services.node.host.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
 from quorate.products.services.node.host.sealed_calls import SealedQuestions
-from quorate.products.services.node.host.service_packages import build_supply, lend_to_member
 from quorate.products.services.node.host.traffic import MemberTraffic
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.node.record_cache import ServiceRecords
+from quorate.products.services.runtime.native.releases import PackageSupply, read_lock
 from quorate.products.services.runtime.workers import app_runners
 
 ASK_KEY_S = 1.0
@@ -58,6 +62,8 @@ ASK_LEDGER_S = 120
 """The ledger tells each change only once."""
 HANDING_OVER_S = 600
 """So long a former member keeps a service, since only it may have the slot that comes next."""
+
+_ROW = ("service", b"lost terms")
 
 
 class _Seated(msgspec.Struct, frozen=True):
@@ -292,3 +298,61 @@ class ServiceHost(ProviderPlugin):
         if not rows:
             del self.services[service], self._keys[service]
         return bool(rows)
+
+
+class _LastLost(msgspec.Struct, frozen=True):
+    terms: dict[bytes, int]
+
+
+class LostTerms:
+    """The terms in which a member may have signed what its store does not know.
+
+    A deleted store looks like a new one, but the ledger tells them apart: a node that starts for the first time has
+    no seat yet. So every new or restored store asks once for its seats, and signs in those only from their next term
+    on. Each later seat is younger than the store. A seat that was drawn just before the answer costs one takeover
+    that was not needed. Until they are `known`, every term counts as lost.
+    """
+
+    def __init__(self) -> None:
+        self.known = asyncio.Event()
+        self._last = _LastLost({})
+
+    def restore(self, node: Node, turn: Turn) -> None:
+        if node.drain.is_recovering:
+            turn.save(*_ROW, None)  # the recovery may end before the ledger has named the seats
+        elif row := node.ports.store.load(*_ROW):
+            self._last = unpack(row, _LastLost)
+            self.known.set()
+
+    def note(self, answer: Iterable[ServiceRecord], turn: Turn) -> None:
+        """Only an answer to the node's own question shows the present terms. An event may be old."""
+        self._last = _LastLost({record.service: record.term for record in answer})
+        turn.save(*_ROW, pack(self._last))
+        self.known.set()
+
+    def has_term_of(self, record: ServiceRecord) -> bool:
+        return not self.known.is_set() or record.term <= self._last.terms.get(record.service, 0)
+
+
+def build_supply(node: Node, record: Callable[[], ServiceRecord]) -> PackageSupply:
+    """Return the supply of a service. It asks the members first, and prepares at the expense of the owner."""
+
+    async def borrow(sha256: bytes, size_bytes: int, target: Path) -> bool:
+        return await borrow_package(node, sha256, size_bytes, target, first=record().members)
+
+    return PackageSupply(borrow, lambda: node.part(OrganisationCaps).allowance(PREPARING, record().owner))
+
+
+async def lend_to_member(
+    services: Mapping[Digest, HostedService], files: PackageFiles, peer: NodeId, sha256: Digest, offset: int, size: int
+) -> bytes | None:
+    """Return a part of a package, wherever it came from, if `peer` is a member of a service that uses it."""
+    shared = (hosted for hosted in services.values() if peer in hosted.record.members)
+    return await file_range(files, sha256, offset, size) if any(map(partial(_uses, sha256), shared)) else None
+
+
+def _uses(sha256: Digest, hosted: HostedService) -> bool:
+    with suppress(QuorateError):
+        if (release := hosted.program.release(hosted.head)) is not None and release.is_native:
+            return any(package.sha256 == sha256 for package in read_lock(release, hosted.program.pieces).packages)
+    return False

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
+from contextlib import ExitStack
+from functools import partial
 
 from msgspec.structs import replace
 
+from quorate.errors import QuorateError
+from quorate.hosting.chunked_bodies import read_body
 from quorate.hosting.head_chain import build_read_statement
 from quorate.hosting.keys import has_signed
 from quorate.model.codec import Value, encode
 from quorate.model.service_reads import AskRead, PassReason, ReadPassed, ReadServed
 from quorate.model.units import NodeId
 from quorate.model.web import WebReply, WebRequest
-from quorate.products.services.node.proxy.bodies import fetch_whole_reply
+from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.member_selection import AVOIDED_FOR_MS, DOUBTED_FOR_MS, LIAR_FOR_MS
 
@@ -112,3 +116,24 @@ def _note_contradiction(upstream: Upstream, member: NodeId) -> None:
             f"it is asked last for {AVOIDED_FOR_MS // 60_000} minutes. A native app can cause this on an honest member"
         )
         upstream.node.fault_log.write(logging.INFO, member.hex()[:8], text, kind="differing reads")
+
+
+async def fetch_whole_reply(upstream: Upstream, member: NodeId, served: ReadServed) -> WebReply | set[PassReason]:
+    """Return the reply with its body in it. The member's signature covers the root, and so each chunk.
+
+    A member that withholds the chunks is asked last for a while, and the reason is `unknown`.
+    """
+    reply = served.reply
+    if reply.chunked is None:
+        return reply
+    transfer = upstream.node.part(BodyTransfer)
+    with ExitStack() as held:
+        held.callback(transfer.release_offer, served.nonce, member)
+        if not transfer.incoming.take(member, reply.chunked.size_bytes, held):
+            return {"busy"}
+        try:
+            chunks = await transfer.fetch(reply.chunked, lambda: [member], partial(transfer.ask_chunks, served.nonce))
+        except QuorateError:
+            upstream.gauges[member].slow_until = upstream.node.now() + DOUBTED_FOR_MS
+            return {"unknown"}
+        return WebReply(reply.status, reply.headers, read_body(reply, chunks))

@@ -9,19 +9,21 @@ import errno
 import json
 import os
 import select
+import stat
 import time
 from itertools import islice
+from pathlib import Path
 
 import msgspec
 
 from quorate.errors import MalformedBytes, WorldError
-from quorate.execute import frames
+from quorate.execute import frames, linux_calls
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.sandbox import namespaces, scratch
 from quorate.execute.sandbox.run import CapturedStream
 from quorate.model.units import MIB
-from quorate.products.services.runtime.native.harness.wire import AGAIN, FAILED
-from quorate.products.services.runtime.native.import_opens import ImportOpens
+from quorate.products.services.runtime.native.folder_watches import OVERFLOW, WATCHES_MAX, FolderWatches
+from quorate.products.services.runtime.native.harness.wire import AGAIN, FAILED, OPENED, READ
 from quorate.products.services.runtime.native.jail_files import PROJECT, JailFiles
 from quorate.products.services.runtime.native.messages import (
     IMPORT_MS,
@@ -49,6 +51,8 @@ IDLE_POLL_S = 0.25
 CONFLICTS_TOLD = 8
 FAILURE_BYTES = 400
 LOST = "the process that holds the imported app ended or stopped answering, twice"
+
+_ACCESS, _CLOSED_UNWRITTEN, _OPEN = 0x1, 0x10, 0x20
 
 
 class AppSupervisor:
@@ -235,6 +239,47 @@ def main() -> None:
         parent.send(frames.Unfit(str(fault)))
     except OSError as fault:
         parent.send(frames.Unfit(os.strerror(fault.errno or 0)))  # its own text may name a file of the app
+
+
+class ImportOpens(FolderWatches):
+    """Tells the harness which files of the project an import has opened, by any library. The jail has no inotify(7).
+
+    Observes the files that `project` has now. Make it while no process of the app lives.
+    """
+
+    def __init__(self, project: Path) -> None:
+        super().__init__()
+        self._changeable: dict[tuple[int, str], bytes] = {}
+        self._found: dict[bytes, bytes] = {}
+        for number, (folder, inner, names) in enumerate(os.walk(project)):
+            inner[:] = [name for name in inner if name != "__pycache__" and (number or name != ".packages")]
+            watch = self._watch(folder) if number < WATCHES_MAX else None
+            for file in (Path(folder, name) for name in names):
+                if not file.lstat().st_mode & stat.S_IWUSR:
+                    continue  # shipped code cannot change
+                path = os.fsencode(file.relative_to(project))
+                if watch is None:
+                    self._found[path] = READ
+                else:
+                    self._changeable[watch, file.name] = path
+
+    def finish(self) -> bytes:
+        """Return the content of `/call/opened`, and stop. At a limit of the kernel, every file counts as read."""
+        for watch, kinds, name in self._read():
+            if kinds & OVERFLOW:
+                self._found |= dict.fromkeys(self._changeable.values(), READ)
+            elif (path := self._changeable.get((watch, name))) and self._found.get(path) != READ:
+                self._found[path] = OPENED if kinds == _OPEN else READ
+        if self._notices >= 0:
+            os.close(self._notices)
+            self._notices = -1
+        return b"".join(kind + path + b"\0" for path, kind in sorted(self._found.items()))
+
+    def _watch(self, folder: str) -> int | None:
+        try:
+            return linux_calls.inotify_add_watch(self._notices, folder, _ACCESS | _CLOSED_UNWRITTEN | _OPEN)
+        except OSError:
+            return None
 
 
 if __name__ == "__main__":
