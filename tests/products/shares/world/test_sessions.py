@@ -48,7 +48,7 @@ from quorate.mpc.plans.schedule import COIN_ELEMENTS, order_of
 from quorate.mpc.sharing import Noise, value_at
 from quorate.products.shares.client.drafts import draft_of
 from quorate.products.shares.client.sessions.replay import replayed
-from quorate.products.shares.node.memory_budget import OfferedMemory
+from quorate.products.shares.node.engine import OfferedMemory
 from quorate.products.shares.node.session import PartySession
 
 ROGUE = "operator-0"
