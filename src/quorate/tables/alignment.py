@@ -1,7 +1,7 @@
 """Reads a table that spaces separate by the positions of its cells.
 
 A split at runs of spaces shifts a row that has an empty cell or a name of two words, and a header that has no name for
-the row labels. Positions correct that only if all rows agree on them. Otherwise the split stays, and `uneven_rows`
+the row labels. Positions correct that only if all rows agree on them. Otherwise the split stays, and `UnevenRows`
 judges it. pandas' `read_fwf` cannot serve here, because it returns columns whether or not the rows are aligned.
 """
 
