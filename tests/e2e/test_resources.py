@@ -14,9 +14,8 @@ from tests.support.network import Network, running, until
 
 from quorate import Draft, Job, Quorate
 from quorate.client.drafting.builder import Builder
-from quorate.model.sentence_wording import CARRIED
+from quorate.model.sentence_wording import CARRIED, SHOWN
 from quorate.node.roles.provider.capacity import cores_usable
-from quorate.receipt.trust_assumptions import RESOURCES
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow
@@ -116,7 +115,7 @@ def test_what_is_lacking_is_told_on_the_command_line(network: Network) -> None:
     text = " ".join(quote.stdout.split())
     assert "rule resources removed" in text
     assert "the job asks for 4096" in text
-    assert RESOURCES in text
+    assert SHOWN["resources"] in text
     submit = subprocess.run(
         [*command, "submit", *words], capture_output=True, text=True, timeout=60, env=env, check=False
     )

@@ -24,9 +24,10 @@ from quorate.model.codec import decode
 from quorate.model.offer import Offer, prices_of
 from quorate.model.provider_price_views import PriceOrder
 from quorate.model.request_for_offers import Ask, Bid
+from quorate.model.sentence_wording import SHOWN
 from quorate.model.signed_statements import Envelope
 from quorate.model.units import JobId, NodeId
-from quorate.receipt.trust_assumptions import AUCTION, trust_list
+from quorate.receipt.trust_assumptions import trust_list
 
 pytestmark = pytest.mark.slow
 
@@ -98,7 +99,7 @@ def test_the_lowest_bids_win_and_each_winner_is_paid_its_own() -> None:
         assert state.roster
         weights = {name_of(world, entry.provider): entry.weight for entry in state.roster.entries}
         assert weights == {"p00": 1, "p01": 1, "p02": 1} | dict.fromkeys(bids, 10**6)
-        assert AUCTION in trust_list(await client.receipt(job))
+        assert SHOWN["auction"] in trust_list(await client.receipt(job))
         now, auction, *_ = (await client.quote(world.draft(b"abc"))).ways
         assert (now.way, auction.way, auction.is_estimate) == ("now", "auction", True)
         assert 0.66 < auction.most_micro / now.most_micro < 0.67

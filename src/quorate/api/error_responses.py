@@ -24,8 +24,8 @@ def refusal(error: Exception, status: int = 0) -> Response:
     return Response(to_json(problem), problem.status, headers, error_codes.MEDIA_TYPE)
 
 
-def last_words(error: Exception, status: int = 0) -> bytes:
+def last_words(error: Exception) -> bytes:
     """The whole answer, for a connection that is closed without a complete request."""
-    answer = refusal(error, status)
+    answer = refusal(error)
     first = f"HTTP/1.1 {answer.status_code} {HTTPStatus(answer.status_code).phrase}".encode()
     return b"\r\n".join([first, *map(b": ".join, answer.raw_headers), b"connection: close", b"", answer.body])

@@ -64,14 +64,14 @@ def with_signatures(path: Path, payload_type: str, data: bytes) -> SignedText:
     return kept if kept and is_same else SignedText(payload_type, data)
 
 
-def signed_at(path: Path, payload_type: str, group: str = "clause") -> SignedText:
+def signed_at(path: Path, payload_type: str) -> SignedText:
     """What is to be published. Raises TooFewSignatures if nobody has signed the file as it is now."""
     text = with_signatures(path, payload_type, text_at(path))
     if not text.signatures:
         said = (
             "the file has changed since it was signed" if signatures_path(path).exists() else "the file is not signed"
         )
-        raise TooFewSignatures(said, field=str(path), fix=f"run quorate {group} sign {path} --as AUTHORITY")
+        raise TooFewSignatures(said, field=str(path), fix=f"run quorate clause sign {path} --as AUTHORITY")
     return text
 
 

@@ -7,13 +7,11 @@ evidence bundle.
 
 from __future__ import annotations
 
-from collections.abc import Collection
-
 import msgspec
 
-from quorate.credentials.dids import document_bytes, documents_of
-from quorate.credentials.token_parser import read_credential, read_list
-from quorate.credentials.verify import ProvedClaims, TrustFiles, proved
+from quorate.credentials.dids import document_bytes
+from quorate.credentials.token_parser import read_credential
+from quorate.credentials.verify import TrustFiles
 from quorate.errors import BadCredential
 
 BUNDLE_BYTES_MAX = 160 * 1024
@@ -47,10 +45,3 @@ def read_evidence_bundle(data: bytes) -> EvidenceBundle:
         raise BadCredential(
             f"the credential's evidence file cannot be read: {str(fault)[:120]}", field="dossier"
         ) from None
-
-
-def proved_by(data: bytes, issuers: Collection[str], at_ms: int) -> ProvedClaims:
-    """What the evidence bundle proves at that time."""
-    bundle = read_evidence_bundle(data)
-    documents = documents_of([bundle.document.encode()] if bundle.document else [])
-    return proved(bundle.presentation, TrustFiles(documents, (read_list(bundle.status_list),)), issuers, at_ms)

@@ -24,9 +24,7 @@ from quorate.receipt.parsed_receipt import ParsedReceipt, short
 from quorate.verify.methods import method_of
 
 OPERATORS = SHOWN["operators"]
-AUCTION = SHOWN["auction"]
 TLS = SHOWN["tls"]
-RESOURCES = SHOWN["resources"]
 
 
 def describe_resource_trust(core: JobCore, wording: Wording = SHOWN) -> str:

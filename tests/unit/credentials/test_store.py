@@ -12,10 +12,11 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from tests.support.evidence_bundles import proved_by
 
 from quorate.client.credentials.store import CredentialStore
 from quorate.credentials import dids, issue
-from quorate.credentials.evidence_bundle import evidence_bundle_of, proved_by
+from quorate.credentials.evidence_bundle import evidence_bundle_of
 from quorate.credentials.sd_jwt_library import IssuerKey
 from quorate.credentials.verify import claims_of, demanded, holding
 from quorate.crypto.did import did_key

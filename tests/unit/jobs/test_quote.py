@@ -14,10 +14,10 @@ from quorate.market.matching import match
 from quorate.model.demands import Proof
 from quorate.model.job import Job
 from quorate.model.resources import asked
+from quorate.model.sentence_wording import SHOWN
 from quorate.model.settlement import Settlement
 from quorate.model.views import Quote
 from quorate.privacy.tiers.sealed import EXECUTORS_SEE
-from quorate.receipt.trust_assumptions import RESOURCES
 from quorate.receipt.verify import check
 from quorate.verify.methods import METHODS, method_of
 
@@ -80,9 +80,9 @@ def test_it_says_what_a_private_job_cannot_have(town: Town) -> None:
 
 def test_it_says_that_resources_are_matched_and_not_enforced(town: Town) -> None:
     found = quote_of(town, town.job(quorum(3), resources=asked({"cpu_cores": 2})).job)
-    assert RESOURCES in found.sentences
+    assert SHOWN["resources"] in found.sentences
     assert not found.error
-    assert RESOURCES not in quote_of(town, town.job(quorum(3)).job).sentences
+    assert SHOWN["resources"] not in quote_of(town, town.job(quorum(3)).job).sentences
     lacking = quote_of(town, town.job(quorum(3), resources=asked({"cpu_cores": 3})).job)
     assert lacking.error == "CohortTooLarge"
     assert all("rule resources removed" in line and "has 2 cores" in line for line in lacking.removed)

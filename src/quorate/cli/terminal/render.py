@@ -165,7 +165,7 @@ def wants_motion(stream: IO[str]) -> bool:
     return stream.isatty() and os.environ.get("TERM", "") not in ("", "dumb")
 
 
-def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]], stream: IO[str] | None = None) -> None:
+def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a table.
 
     A terminal shows a line under the titles; other outputs separate columns by spaces. If the terminal is too narrow,
@@ -174,7 +174,7 @@ def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]], stream: I
     from rich import box
     from rich.table import Table
 
-    stream = stream or sys.stdout
+    stream = sys.stdout
     framed = stream.isatty()
     rows = [list(row) for row in rows]
     if framed and _least_width(titles, rows) > _width(stream):
@@ -232,10 +232,9 @@ def _cell(item: object) -> Text:
     return Text(text, style=MARKS.get(text, ""))
 
 
-def say_wrapped(text: str, indent: int = 0) -> None:
+def say_wrapped(text: str) -> None:
     """Print one entry of a list: a dash and the text, wrapped to the terminal."""
-    margin = " " * indent
-    say_filled(text, f"{margin}- ", f"{margin}  ")
+    say_filled(text, "- ", "  ")
 
 
 def say_field(name: str, text: str, names: int = 9) -> None:

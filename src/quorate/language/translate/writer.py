@@ -28,7 +28,6 @@ class W(IntEnum):
     LOCAL_GET = 0x20
     LOCAL_SET = 0x21
     LOCAL_TEE = 0x22
-    I32_LOAD = 0x28
     I64_LOAD = 0x29
     I64_LOAD8_U = 0x31
     I64_LOAD16_U = 0x33
@@ -42,7 +41,6 @@ class W(IntEnum):
     I64_CONST = 0x42
     I32_EQZ = 0x45
     I32_GT_S = 0x4A
-    I32_GE_S = 0x4E
     I64_EQZ = 0x50
     I64_EQ = 0x51
     I64_NE = 0x52
@@ -51,7 +49,6 @@ class W(IntEnum):
     I64_GT_U = 0x56
     I64_LE_S = 0x57
     I64_GE_S = 0x59
-    I32_GT_U = 0x4B
     I32_ADD = 0x6A
     I32_AND = 0x71
     I32_OR = 0x72

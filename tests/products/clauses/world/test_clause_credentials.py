@@ -6,11 +6,11 @@ import asyncio
 import json
 
 import pytest
+from tests.support.evidence_bundles import proved_by
 from tests.world.offices import FILES, Office, step
 from tests.world.world import World, play
 
 from quorate.client.credentials.store import CredentialStore
-from quorate.credentials.evidence_bundle import proved_by
 from quorate.errors import BadCredential, BadEvent, BadText, PolicyRefused, RevokedCredential
 from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.products.clauses.api import credentials as verbs

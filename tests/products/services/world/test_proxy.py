@@ -48,7 +48,7 @@ from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.proxy import static_sites
 from quorate.products.services.node.proxy.backend import NAMES_PER_S, NetworkBackend
 from quorate.products.services.node.proxy.upstream import Upstream
-from quorate.products.services.node.proxy.writes import NOT_AGREED
+from quorate.products.services.node.proxy.writes import MESSAGE_MS, _describe_timeout
 from quorate.products.services.rules.backend import Served, mark_of
 
 pytestmark = pytest.mark.slow
@@ -268,7 +268,7 @@ def test_members_do_not_agree_on_results_whose_signatures_are_forged() -> None:
         service = await opened(world)
         Forger.lies.update({follower.node_id: forged for follower in service.followers})
         served = await front_of(world).send("book", visit(b"hello", b"mine"))
-        assert served.reply == NOT_AGREED
+        assert served.reply == _describe_timeout(MESSAGE_MS)
         Forger.lies.clear()
 
     hosted(story)

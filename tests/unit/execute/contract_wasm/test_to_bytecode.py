@@ -108,7 +108,7 @@ REFUSED = {
     "i32.trunc_sat_f32_s in f": ("(local f32) (drop (i32.trunc_sat_f32_s (local.get 0)))", ""),
     "f64.load in function 0": ("(call 0)", "(memory 1) (func (drop (f64.load (i32.const 1))))"),
     "table.grow in f": ("(local funcref) (drop (table.grow (local.get 0) (i32.const 1)))", "(table 1 funcref)"),
-    "imported or computed table in f": ("(call_indirect (i32.const 0))", '(import "e" "t" (table 1 funcref))'),
+    "imported table in f": ("(call_indirect (i32.const 0))", '(import "e" "t" (table 1 funcref))'),
     "return_call in f": ("(return_call 0)", ""),
     "v128 in f": ("(drop (i32x4.splat (i32.const 1)))", ""),
     "try_table in f": ("(try_table)", ""),

@@ -60,7 +60,7 @@ class FunctionLibrary:
         if label[0] == "t":
             table, kind = map(int, label[1:].split("_"))
             if table not in self._tables:
-                return "call_indirect with an imported or computed table"
+                return "call_indirect with an imported table"
             self._spend(max(self._tables[table], default=0))
             return dispatcher_body(module, self._tables[table], module.types[kind])
         function = int(label[1:])

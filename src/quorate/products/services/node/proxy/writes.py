@@ -37,7 +37,6 @@ def _describe_timeout(waited_ms: int) -> WebReply:
     )
 
 
-NOT_AGREED = _describe_timeout(MESSAGE_MS)
 _is_agreed = lru_cache(maxsize=64)(is_agreed)  # the messages of one slot share their signatures
 
 
