@@ -355,6 +355,7 @@ def _estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Ris
     rounds = found.agreement.rounds
     pool = operators(found.roster)
     colluders = min(pool, -(-pool * colluders_per_mille // 1000))
+    by_price = False
     if core.call:
         least = method_of(proof).least
         colluders = max(colluders, least)  # fewer colluders never control a call
@@ -363,15 +364,8 @@ def _estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Ris
             f"If {colluders} of the {pool} operators here work together, they control the contract's calls on "
             f"{odds.wrong_ppb} of 10^9 days, and they can hold them up on {odds.stall_ppb}."
         )
-        return Risk(
-            operators=pool,
-            colluders=colluders,
-            colluders_per_mille=colluders_per_mille,
-            wrong_ppb=odds.wrong_ppb,
-            stall_ppb=odds.stall_ppb,
-            sentence=sentence,
-        )
-    if core.buy and core.buy.is_auction:
+    elif core.buy and core.buy.is_auction:
+        by_price = True
         method = method_of(proof)
         odds = method.odds(max(colluders, method.places), colluders, 1)
         if colluders < rounds * (method.places - method.least + 1):  # too few to spoil every round
@@ -380,22 +374,15 @@ def _estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Ris
             f"If {colluders} of the {pool} operators here collude and bid least: a wrong result is accepted in "
             f"{odds.wrong_ppb} of 10^9 jobs, no result is reached in {odds.stall_ppb}."
         )
-        return Risk(
-            operators=pool,
-            colluders=colluders,
-            colluders_per_mille=colluders_per_mille,
-            wrong_ppb=odds.wrong_ppb,
-            stall_ppb=odds.stall_ppb,
-            sentence=sentence,
-            by_price=True,
+    else:
+        odds = _compute_odds_at_prices(found, colluders)
+        is_lowered = any(factor < FULL_PPM for factor in found.price_factors.values())
+        prices = ", except that a price above the median lowers them" if is_lowered else ""
+        sentence = (
+            f"If {colluders} of the {pool} operators here collude: a wrong result is accepted in {odds.wrong_ppb} of "
+            f"10^9 jobs, no result is reached in {odds.stall_ppb} of 10^9; weights of the draw are taken as "
+            f"equal{prices}."
         )
-    odds = _compute_odds_at_prices(found, colluders)
-    is_lowered = any(factor < FULL_PPM for factor in found.price_factors.values())
-    prices = ", except that a price above the median lowers them" if is_lowered else ""
-    sentence = (
-        f"If {colluders} of the {pool} operators here collude: a wrong result is accepted in {odds.wrong_ppb} of 10^9 "
-        f"jobs, no result is reached in {odds.stall_ppb} of 10^9; weights of the draw are taken as equal{prices}."
-    )
     return Risk(
         operators=pool,
         colluders=colluders,
@@ -403,6 +390,7 @@ def _estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Ris
         wrong_ppb=odds.wrong_ppb,
         stall_ppb=odds.stall_ppb,
         sentence=sentence,
+        by_price=by_price,
     )
 
 
