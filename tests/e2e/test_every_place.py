@@ -97,6 +97,9 @@ def test_a_saved_option_that_cannot_be_used_does_not_stop_a_named_program(author
 def test_a_new_clock_from_python_is_saved(author):
     write({"a.py": "import time; print(time.time())", "quorate.toml": 'program = "a.py"\nclock = 2020-01-01T00:00:00Z'})
     before = author.run().out
+    with pytest.raises(quorate.errors.UserError):
+        quorate.make_bundle("a.py", BUNDLE, new_clock=True, files=["absent"])
+    assert author.run().out == before
     after = quorate.make_bundle("a.py", BUNDLE, new_clock=True).stdout.decode()
     assert before != after == author.run().out
 

@@ -1,5 +1,6 @@
 """`quorate.lock` tells every copy of a project which files are old results."""
 
+import contextlib
 import gzip
 import hashlib
 import os
@@ -214,3 +215,25 @@ def test_a_file_of_a_plain_run_that_agrees_with_the_result_is_kept_and_is_an_old
     write({"names.txt": "a"})
     assert author.run().out == "['out/a.gz']\n"
     assert {path.name: path.read_bytes() for path in Path("out").iterdir()} == {"a.gz": own, "b.gz": own}
+
+
+def test_an_older_result_is_not_taken_for_the_authors_equivalent_file(author):
+    write({"a.py": "open('n.txt', 'w').write('0.5')"})
+    author.run("run --save a.py")
+    write({"a.py": "open('n.txt', 'w').write('0.3')", "n.txt": "0.30000000000000004"})
+    assert "kept your n.txt" in author.run().err
+    write({"n.txt": "0.5"})
+    author.run()
+    assert Path("n.txt").read_text() == "0.3"
+
+
+def test_old_results_stay_hidden_once_their_data_is_withheld_and_the_directory_is_renamed(author):
+    leave_old_result(author)
+    enter_clone()
+    for line in ("run --save --withhold birds.txt", "run"):
+        assert author.run(line).out == "3\n"
+    os.rename("../clone", "../moved")
+    write({"../other/a.py": "print(1)"})
+    with contextlib.chdir("../other"):
+        author.run("run --save a.py")
+    assert author.run().out == "3\n"

@@ -127,6 +127,8 @@ def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
     entries = Entries(time_zone=choose_time_zone(record), steps=state.steps, packages=record.packages or {})
     top = _find_top()
     private = _find_private(record, listed)
+    for name in private & state.files.keys():  # these leave the lock, and must stay known
+        state.files[name].is_only_listed = False
     for name, file in state.files.items():
         if file.stamp and not os.path.lexists(name):  # it was here, so the user has deleted it
             file.stamp = ()

@@ -30,7 +30,7 @@ from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.run_settings import StepKind
 from quorate.model.step_array import ELEMENTS_MAX
-from quorate.model.units import DIGEST_BYTES, MIB
+from quorate.model.units import DIGEST_BYTES, HOUR_MS, MIB
 from quorate.publishing.progress import Progress
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
@@ -45,6 +45,7 @@ STEPS_KEPT = 128 + ELEMENTS_MAX
 ARGUMENTS_BYTES = 4
 """So much of the digest of a step's arguments is compared."""
 TEXT_BYTES_MAX = 64 * MIB
+ORPHAN_MS = 90 * 24 * HOUR_MS
 STANDARD_INPUT = "-"
 _STATE = "state"
 _Stored = TypeVar("_Stored")
@@ -64,8 +65,8 @@ class OwnFile(msgspec.Struct):
     stamp: tuple[int, ...] = ()
     output: str = ""
     is_derived: bool = False
-    stands_for: bytes = b""
-    """If the user's own run has written the file: the digest of the result from which it differs only in metadata."""
+    equivalent: tuple[bytes, ...] = ()
+    """If the user's own run has written the file: its digest, and that of a result that differs only in metadata."""
     is_only_listed: bool = False
     """Whether no run here has saved it. It then counts only for as long as the lock lists it."""
 
@@ -382,7 +383,7 @@ def _remove_old_steps(folder: Path) -> None:
 
 
 def _take_over_orphans(record: ProjectRecord) -> None:
-    """Remove the records of directories that no longer exist, because they hold copies of results.
+    """Remove the copies of results from the records of directories that no longer exist, and later those records.
 
     If the current directory has the very files that one of them has saved, it was renamed, and keeps its results.
     The lock does not list them all.
@@ -394,4 +395,8 @@ def _take_over_orphans(record: ProjectRecord) -> None:
         if any(file.stamp and file.stamp == _stamp(name) for name, file in state.files.items()):
             record.state = replace(state, folder=record.state.folder, checks=[], last_bundle=None, last_run=None)
             record.save()
+        elif state.files and now_ms() - 1000 * (folder / _STATE).stat().st_mtime < ORPHAN_MS:
+            for path in set(folder.iterdir()) - {folder / _STATE}:
+                path.unlink()
+            continue
         shutil.rmtree(folder, ignore_errors=True)

@@ -83,8 +83,10 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
 
     equivalent = {name for name, difference in compared.items() if not difference} - read
     for name, file in record.state.files.items():
-        if file.stands_for and name in paths and record.is_own_file(name):
-            equivalent.update([name] if file.stands_for == hash_content(contents[paths[name]]) else ())
+        if file.equivalent and name in paths:
+            equivalent.update(
+                [name] if file.equivalent == (record.recognize(name), hash_content(contents[paths[name]])) else ()
+            )
     commands = {step.name: _digest_arguments(step) for step in run.steps}
     failed = {*map(name_of, run.steps[-1].outputs)} if run.steps[-1].result.done.exit_code else set()
     sought = {place.lstrip("/") for step in run.steps for place in list_recorded(step.result.done, "missing")}
@@ -107,13 +109,10 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
             path = file.path if file.path in contents else paths[file.path]
             if file.how != "withheld" and name not in read:
                 sha256 = hash_content(contents[path])
-                is_kept = (
-                    file.how == "equivalent"
-                )  # the user's file is an old result as soon as the step writes another
-                record.add_own_file(
-                    name, writers[path], hash_file(name) if is_kept else sha256, commands[writers[path]]
-                )
-                record.state.files[name].stands_for = sha256 if is_kept else b""
+                # The user's file is an old result as soon as the step writes another.
+                held = hash_file(name) if file.how == "equivalent" else sha256
+                record.add_own_file(name, writers[path], held, commands[writers[path]])
+                record.state.files[name].equivalent = () if held == sha256 else (held, sha256)
                 record.state.files[name].output = name_of(path)
                 new = (folder for folder in list_parents([name]) if not os.path.lexists(folder))
                 record.state.folders |= dict.fromkeys(new, writers[path])

@@ -18,6 +18,7 @@ from quorate.files.user_notes import StatusNote
 if TYPE_CHECKING:
     from quorate.bundle.verify import BundleCheck
     from quorate.publishing.making import MadeBundle
+    from quorate.publishing.project_runs import ProjectChoices
     from quorate.publishing.rerunning import RerunResult, Risk
     from quorate.scripts.request import RunRequest
 
@@ -93,8 +94,6 @@ def make_bundle(
     from quorate.publishing.decisions import Consent, read_decisions, save_before_run
     from quorate.publishing.making import require_script
     from quorate.publishing.project_bundles import ProjectBundleMaker
-    from quorate.publishing.project_runs import ProjectChoices
-    from quorate.publishing.recipes import renew_saved_clock
 
     _require_type(str | os.PathLike, "a path", script=script, bundle=bundle)
     _require_type(bool, "True or False", nearest_versions=nearest_versions, skip_missing=skip_missing)
@@ -124,29 +123,32 @@ def make_bundle(
         "package": _list_names("packages", packages),
         "skip_missing": skip_missing,
     }
-    if new_clock:
-        renew_saved_clock()
-    request, clock_ms = _make_recipe([os.fspath(script), *arguments], options, stdin, notes)
+    request, choices = _make_recipe([os.fspath(script), *arguments], options, stdin, notes, has_new_clock=new_clock)
     withheld = _list_names("withhold", withhold)
     disclosed = _list_names("disclose", disclose)
     save_before_run(withheld, notes)
     maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions(withheld, disclosed)), notes)
-    made = maker.make(request, ProjectChoices(clock_ms, has_new_clock=new_clock, is_forced=force), folder)
+    made = maker.make(request, choices._replace(is_forced=force), folder)
     return dataclasses.replace(made, notes=tuple(notes.lines))
 
 
 def _make_recipe(
-    words: Sequence[str], options: dict[str, Any], stdin: bytes, notes: _Notes
-) -> tuple[RunRequest, int | None]:
-    """Return the request for these arguments and the options of `quorate.toml`, and the clock that this file has."""
+    words: Sequence[str], options: dict[str, Any], stdin: bytes, notes: _Notes, *, has_new_clock: bool
+) -> tuple[RunRequest, ProjectChoices]:
+    """Return the request for these arguments and the options of `quorate.toml`, and the choice of its clock."""
+    from quorate.client.wall_clock import now_ms
     from quorate.publishing import recipes
+    from quorate.publishing.project_runs import ProjectChoices
     from quorate.texts.strict_parsers import ms_of
 
     typed = {name: value for name, value in options.items() if value != recipes.DEFAULTS[name]}
     command = recipes.add_typed_options(recipes.choose_named_command(words, typed, notes), typed)
     request = recipes.make_recipe(command, "project", is_own=True)
     request = dataclasses.replace(request, inputs=(stdin,), readers="", note=lambda line: notes("note", line))
-    return request, ms_of(command.clock) if command.clock else None
+    if has_new_clock:
+        clock_ms = now_ms() // 1000 * 1000
+        return request, ProjectChoices(clock_ms, on_drafted=lambda draft: recipes.save_clock(clock_ms))
+    return request, ProjectChoices(ms_of(command.clock) if command.clock else None)
 
 
 def verify_bundle(

@@ -15,7 +15,6 @@ from typing import Any, Literal
 import msgspec
 from msgspec.structs import replace
 
-from quorate.client.wall_clock import now_ms
 from quorate.environments.version_options import VersionOptions, version_options
 from quorate.errors import BadText, InvalidField, UserError
 from quorate.files.file_formatting import printable, quote_words, some
@@ -177,11 +176,11 @@ def _find_obstacle(saved: SavedCommand, typed: Mapping[str, Any]) -> str:
     return f"{some(absent)} is missing" if absent else ""
 
 
-def renew_saved_clock() -> None:
-    """Set the clock of `quorate.toml` to the present time, if it has one."""
+def save_clock(clock_ms: int) -> None:
+    """Replace the clock of `quorate.toml`, if it has one."""
     with contextlib.suppress(UserError):  # `choose_named_command` reports a damaged file
         if (saved := read_command()) and saved.clock:
-            write_command(edit_command(replace(saved, clock=moment_of(now_ms() // 1000 * 1000))))
+            write_command(edit_command(replace(saved, clock=moment_of(clock_ms))))
 
 
 def add_typed_options(command: SavedCommand, typed: Mapping[str, Any]) -> SavedCommand:

@@ -124,8 +124,13 @@ def test_the_oldest_steps_are_removed_but_never_the_state(record, monkeypatch):
 
 @pytest.mark.parametrize("is_gone", [False, True])
 def test_a_record_is_removed_only_if_its_project_is_gone(record, tmp_path, is_gone):
+    record.store("step", b"a copy of a result")
     os.chdir(tmp_path)
     if is_gone:
         os.rename("study", "moved")
+    with open_record(print):
+        assert (record.folder / "step").exists() != is_gone
+    os.utime(record.folder / "state", (0, 0))  # the names of its results stay for a while
+    os.chdir(tmp_path / "cache")
     with open_record(print):
         assert record.folder.exists() != is_gone
