@@ -75,8 +75,9 @@ from quorate.publishing.writing import (
     require_publishable_run,
 )
 from quorate.scripts.job_files import placed
+from quorate.scripts.languages.table import INTERPRETER
 from quorate.scripts.request import RunRequest
-from quorate.scripts.steps.job_step import is_step
+from quorate.scripts.steps.job_step import is_plain_command, is_step, require_program, split_command
 from quorate.scripts.steps.private_packages import refuse_in_bundle
 from quorate.scripts.steps.unsupported_programs import refuse_licensed_file
 from quorate.verify.methods import OWN
@@ -333,12 +334,25 @@ class BundleMaker:
 def require_script(program: str | Path, arguments: Sequence[str], *, is_other_kind: bool = False) -> None:
     """Raise InvalidField if no bundle can hold the program, or if the caller sets `is_other_kind`."""
     refuse_licensed_file(str(program))
-    if is_other_kind or not is_step(program, arguments) or is_contract(Path(program)):
-        said = "a project or a bundle can contain only scripts, notebooks and make, not other kinds of program"
+    is_known = is_step(program, arguments) or is_plain_command(program, arguments)
+    if not (is_known or is_other_kind):
+        named = arguments[0] if arguments and INTERPRETER.fullmatch(str(program)) else program
+        if not os.path.lexists(named) and Path(named).suffix:
+            raise errors.UnreadableFile(f"{named} does not exist", field="program", fix="check the name of the script")
+    if is_other_kind or not is_known or is_contract(Path(program)):
+        said = "a project or a bundle can contain only scripts, notebooks and commands, not other kinds of program"
         plain = "run it without --bundle, --save, --seeds, --on and --slurm; --each runs it for many files"
         is_compiled = Path(program).suffix.lower() in (".c", ".cc", ".cpp", ".cxx", ".f", ".f90", ".f95", ".for")
         fix = "write the commands that compile and start it into run.sh, and pass that; a job has gcc, g++ and gfortran"
         raise errors.InvalidField(said, field="bundle", fix=fix if is_compiled else plain)
+
+
+def require_typed_programs(words: Sequence[str], then: Sequence[str]) -> None:
+    """Raise a UserError if this machine lacks a typed program. Those of a saved command may be only in the job."""
+    if words:
+        require_program(words[0], words[1:], is_first=True)
+    for command in then:
+        require_program(*split_command(command), is_first=False)
 
 
 def require_result(result: Element) -> None:

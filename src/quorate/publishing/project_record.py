@@ -33,6 +33,7 @@ from quorate.model.step_array import ELEMENTS_MAX
 from quorate.model.units import DIGEST_BYTES, HOUR_MS, MIB
 from quorate.publishing.progress import Progress
 from quorate.scripts.job_files import placed
+from quorate.scripts.languages.launchers import COMMAND_SUFFIX
 from quorate.scripts.request import RunRequest
 
 if TYPE_CHECKING:
@@ -338,8 +339,9 @@ def hash_file(name: str | Path) -> bytes:
 
 
 def is_gone(step: str) -> bool:
-    """Return whether a step's script was renamed or deleted. A step such as `make` has no script."""
-    return step not in get_args(StepKind) and not os.path.lexists(name_of(step))
+    """Return whether a step's script was renamed or deleted. A command or `make` has no script."""
+    has_script = step not in get_args(StepKind) and not step.endswith(COMMAND_SUFFIX)
+    return has_script and not os.path.lexists(name_of(step))
 
 
 def read_clock_ms() -> int:

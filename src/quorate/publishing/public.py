@@ -92,7 +92,7 @@ def make_bundle(
         print(made.signer, [file.path for file in made.report.data])
     """
     from quorate.publishing.decisions import Consent, read_decisions, save_before_run
-    from quorate.publishing.making import require_script
+    from quorate.publishing.making import require_script, require_typed_programs
     from quorate.publishing.project_bundles import ProjectBundleMaker
 
     _require_type(str | os.PathLike, "a path", script=script, bundle=bundle)
@@ -105,6 +105,7 @@ def make_bundle(
         _require_type(str, "a string for each variable", env=value)
     arguments = _list_names("arguments", arguments)
     require_script(os.fspath(script), arguments)
+    require_typed_programs([os.fspath(script), *arguments], _list_names("then", then))
     notes = _Notes(progress)
     folder = _as_path(out)
     if folder and os.path.lexists(folder) and not folder.is_dir():

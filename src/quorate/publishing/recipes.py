@@ -90,6 +90,7 @@ def make_recipe(command: SavedCommand, purpose: Purpose, *, is_own: bool) -> Run
         needed=needed,
         fetch="anywhere" if command.fetch_private else "internet" if command.fetch else "",
         seed=seed,
+        is_project=purpose == "project",
         is_trial=is_own and purpose == "job",
         versions=_choose_versions(command),
     )

@@ -15,7 +15,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.step_array import ARRAY_FILE
-from quorate.model.workspace import PACKAGES
+from quorate.model.workspace import PACKAGES, RunFile
 from quorate.publishing.checkouts import (
     Checkout,
     find_job_path,
@@ -28,7 +28,7 @@ from quorate.publishing.differences import SaltedDigest
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.withholding import read_salts, require_withheld_file
 from quorate.scripts.job_files import listed, placed
-from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_launcher
+from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_command_launcher, write_launcher
 from quorate.scripts.languages.table import COMMAND_TYPES
 
 
@@ -111,9 +111,13 @@ def gather_inputs(run: RecipeRun, outcome: RunOutcome, options: ReaderInputs, la
 
 def _is_launcher(path: str, run: RecipeRun) -> bool:
     """Return whether Quorate has written this input to start a step, so that no checkout has it."""
+    content = run.files.get(path, b"")
+    program = content[-4096:].removesuffix(b' "$@"\n').rpartition(b"\n")[2].decode(errors="replace")
+    if write_command_launcher(program.strip("'")) == RunFile(path, content):
+        return True
     script = path.removesuffix(LAUNCHER_SUFFIX)
     commands = (one.launcher for one in COMMAND_TYPES.values() if one.launcher and script != path)
-    return any(write_launcher(command, script).content == run.files.get(path) for command in commands)
+    return any(write_launcher(command, script).content == content for command in commands)
 
 
 def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str, bytes], dict[str, StampedFile]]:

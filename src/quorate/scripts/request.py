@@ -99,6 +99,8 @@ class RunRequest:
     """The files that earlier project runs have saved. That a text names one is no reason to send it."""
     is_trial: bool = False
     """Whether it runs on this machine to predict a job, and therefore not with the seed and runtime of a bundle."""
+    is_project: bool = False
+    """Whether it is a project run, whose program may be any command. Otherwise a plain word names a function."""
     is_observed: bool = False
     """Whether the run sees the user's project. It then gets most files unasked, and consent comes before publishing."""
 

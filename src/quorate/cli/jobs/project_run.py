@@ -26,7 +26,7 @@ from quorate.errors import ContradictoryOptions
 from quorate.files.file_formatting import some
 from quorate.model.program import NATIVE
 from quorate.publishing import decisions, saved_permissions
-from quorate.publishing.making import require_script
+from quorate.publishing.making import require_script, require_typed_programs
 from quorate.publishing.project_record import read_clock_ms
 from quorate.publishing.recipes import (
     DEFAULTS,
@@ -143,6 +143,7 @@ def _refuse_options(
             raise ContradictoryOptions(said, field=option, fix=fix)
         options = dataclasses.replace(options, **{name: getattr(JobOptions, name) for name in _FOR_VOTES})
     bundle_making.require_local_script(options, words, has_each=bool(wanted.each) and not wanted.bundle)
+    require_typed_programs(words, options.then)
     refuse_network_options(options, key)
 
 

@@ -39,8 +39,9 @@ if TYPE_CHECKING:
 PROGRAM_HELP = (
     "What to run, then its arguments: a .py, .ipynb, .R, .Rmd, .jl, .sh, .wasm, .wat, .go, .rs or .onnx file; make; "
     "a Python package or -m MODULE; a contract and its function; a function or model from quorate function list; or "
-    "a task (transcribe, speak, translate, embed, chat, classify-image). A script gets the options that Quorate does "
-    "not know, and everything after --."
+    "a task (transcribe, speak, translate, embed, chat, classify-image). With --save or --bundle, also any command, "
+    "such as an installed program, python -c CODE or Rscript -e CODE. A script or command gets the options that "
+    "Quorate does not know, and everything after --."
 )
 HERE_HELP = "Run on this machine, in the same runtime and jail. This needs no network and costs nothing."
 SUBMIT_HERE_HELP = "Run the job on your own node, for free. The node must have been started with --runs-jobs."

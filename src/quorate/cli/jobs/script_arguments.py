@@ -43,6 +43,7 @@ _ONLY_BEFORE_PROGRAM = (
     "--use-entrypoint",
 )
 """After its name, a script got these options under earlier releases."""
+_OF_PROJECT_RUNS = ("--save", "--bundle", "--on", "--slurm", "--seeds")
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
 
 
@@ -101,6 +102,10 @@ def divided(given: list[str]) -> list[str]:
     program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]
     is_plain = command.program == [program] and not any(item.words[0].startswith("-") for item in command.between)
     program = typed_path(program)
+    if not is_plain and _is_plain_command(command, list(_items(command.head, known))):
+        _refuse_words_after_step(command, subcommand)
+        _refuse_shared_options(command, subcommand)
+        return command.words(program=[program])
     if is_plain or not _is_script(program, list(_items(command.head, known))):
         _refuse_late_options(command, subcommand)
         return given
@@ -160,6 +165,8 @@ def _command(
     count = 0
     if rest[1:] and _is_interpreter(rest[0]):
         count = next((place for place, word in enumerate(rest) if place and word not in _PYTHON_FLAGS), 0)
+        if rest[count].startswith("-") and rest[count] != "-m":  # as in python -c, the interpreter is the program
+            count = 0
     count += rest[count : count + 1] == ["-m"]
     if count >= len(rest) or rest[count].startswith("-"):
         return None
@@ -176,6 +183,26 @@ def _is_script(program: str, items: Sequence[Phrase]) -> bool:
 
     is_other = any(_OTHER_KINDS.match(" ".join(item.words)) for item in items if item.option)
     return not is_other and (program == MAKE or is_step(program)) and not is_contract(Path(program))
+
+
+def _is_plain_command(command: Command, head: Sequence[Phrase]) -> bool:
+    """Return whether this is a project run of a program that is no script."""
+    from quorate.scripts.steps.job_step import is_plain_command
+
+    options = {item.option for item in (*head, *command.between)}
+    if command.program[1:] or options.isdisjoint(_OF_PROJECT_RUNS) or options & {"--container", "--wasm"}:
+        return False
+    arguments = [*_words([item for item in command.between if not item.option]), *(command.behind or ())]
+    return is_plain_command(command.program[0], arguments)
+
+
+def _refuse_shared_options(command: Command, subcommand: str) -> None:
+    """Raise WrongUsage if an option of Quorate follows a command, because nothing tells which options that accepts."""
+    ours = ("", "--then", "--bundle")
+    if both := [item for item in command.between if item.option not in ours and not _is_settled(item, command.behind)]:
+        name = command.program[0]
+        fix = f"for {name}, run `{command_of(command.words(both))}`; for Quorate, run `{command_of(command.words())}`"
+        raise WrongUsage(f"it is not clear whether {both[0].option} is for Quorate or for {name}", subcommand, fix=fix)
 
 
 def _is_late(word: str, subcommand: str) -> bool:

@@ -44,7 +44,7 @@ from quorate.scripts.request import RunRequest, find_large_demand
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, read_file_times, subtracts_times
 from quorate.scripts.steps.entered_environments import describe_environment
 from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
-from quorate.scripts.steps.job_step import JobStep, is_command_notebook, kind_of_file
+from quorate.scripts.steps.job_step import JobStep, is_command_notebook, join_texts, kind_of_file
 from quorate.scripts.steps.locking import lock_packages
 from quorate.scripts.steps.named_files import PYTHON_SUFFIXES, is_mentioned
 from quorate.scripts.steps.own_builds import find_built_package, report_unbuilt
@@ -162,6 +162,7 @@ class NativeJob:
         sources = {path: content for step in self._steps for path, content in step.files.items()}
         notebooks = {step.path: sources[step.path] for step in self._steps if is_command_notebook(step.kind)}
         sources |= {path: read_code(content) for path, content in notebooks.items()}
+        sources |= join_texts(self._steps)
         helpers = tuple(self._read_helpers(sources))
         kinds = {path: kind_of_file(Path(name_of(path))) for path in sources}
         kinds |= {step.path: step.kind for step in self._steps}

@@ -57,8 +57,18 @@ from quorate.scripts.languages.shell.language import MAKEFILES
 from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest as RunRequest
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
-from quorate.scripts.steps.job_step import MAKE, JobStep, command_kind, command_step, is_step, split_command
+from quorate.scripts.steps.job_step import (
+    MAKE,
+    JobStep,
+    command_kind,
+    command_step,
+    is_plain_command,
+    is_step,
+    require_program,
+    split_command,
+)
 from quorate.scripts.steps.own_builds import with_build_step
+from quorate.scripts.steps.plain_commands import read_command_step
 from quorate.scripts.steps.step_files import clean_started_scripts, settle_files
 from quorate.scripts.steps.unsupported_programs import RENDER_VARIABLE, refuse_licensed_file
 from quorate.scripts.working_folder import folders_for, usual_folders
@@ -87,7 +97,7 @@ class Runnable(NamedTuple):
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
     """A builder with program, input and limits. The caller may add a proof, a budget and demands. Without `runnable`,
     the name of the program says what it is. Raises a UserError."""
-    is_script = is_step(request.program, request.arguments)
+    is_script = is_step(request.program, request.arguments) or _starts_command(request)
     if request.runtime and not is_script:
         raise InvalidField(
             "only a script can have a runtime, and this program is not one", field="runtime", fix="omit this option"
@@ -342,8 +352,15 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     return replace(start.request, arguments=arguments), Runnable(builder, name, image=start.local_files)
 
 
+def _starts_command(request: RunRequest) -> bool:
+    return request.is_project and is_plain_command(request.program, request.arguments)
+
+
 def _runnable(request: RunRequest) -> Runnable:
     path = Path(request.program)
+    if _starts_command(request):
+        step = read_command_step(request, os.fspath(request.program), request.arguments)
+        return _steps_runnable(request, step, published())
     if kind := _find_command_kind(request, request.program, request.arguments):
         return _steps_runnable(request, _command_step(request, kind, request.program, request.arguments), published())
     if is_function(request.program):
@@ -439,7 +456,11 @@ def _steps_runnable(request: RunRequest, first: JobStep, runtimes: Sequence[Publ
 
 def _later_step(request: RunRequest, command: str) -> JobStep:
     program, arguments = split_command(command)
-    if kind := _find_command_kind(request, program, arguments):
+    if is_plain_command(program, arguments) and not request.is_uploaded:
+        if not request.is_project:  # a saved command also runs on machines that lack its programs
+            require_program(program, arguments, is_first=False)
+        step = read_command_step(request, program, arguments)
+    elif kind := _find_command_kind(request, program, arguments):
         step = _command_step(request, kind, program, arguments)
     else:
         step = _python_step(request, script_of(program, arguments))

@@ -184,11 +184,12 @@ def _installed_files(members: Mapping[str, bytes], *, is_public: bool) -> dict[s
             return None
     for path in members:
         if re.fullmatch(r"[^/]+-info/entry_points\.txt", path):
-            files.update(_console_scripts(members[path]))
+            files.update(list_console_scripts(members[path]))
     return files
 
 
-def _console_scripts(entry_points: bytes) -> Iterator[tuple[str, bytes]]:
+def list_console_scripts(entry_points: bytes) -> Iterator[tuple[str, bytes]]:
+    """Yield the path below the packages and the code of each program in an entry_points.txt."""
     parser = configparser.RawConfigParser(delimiters=("=",), strict=False)
     parser.optionxform = str  # type: ignore[assignment,method-assign]
     try:
@@ -207,7 +208,7 @@ def _repack(package: Package, members: dict[str, bytes]) -> FoundWheel:
     """Make a wheel of an installed package again. Its installer will write the console scripts."""
     info = next(path.partition("/")[0] for path in members if re.fullmatch(r"[^/]+\.dist-info/METADATA", path))
     generated = {
-        path.removeprefix("bin/") for path, _ in _console_scripts(members.get(f"{info}/entry_points.txt", b""))
+        path.removeprefix("bin/") for path, _ in list_console_scripts(members.get(f"{info}/entry_points.txt", b""))
     }
     files = {
         path: re.sub(rb"\A#![^\n]*python[^\n]*", b"#!python", content) if ".data/scripts/" in path else content

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -27,13 +28,16 @@ from quorate.scripts.languages.table import COMMAND_TYPES, INTERPRETER
 
 MAKE = "make"
 _MAKE_OPTION = re.compile(r"(?:-([fC])|--(file|makefile|directory)=?)(.*)")
+_COMMAND = re.compile(r"[\w./][\w./+-]*")
+_BUILT_SUFFIXES = ("", ".out", ".exe", ".x", ".bin")
 
 
 class JobStep(NamedTuple):
     """One program of a job.
 
     `path` is its file in the job, and `source` that file on this machine. `files` has the sources that are sent without
-    a question. The other fields are for Python; `read` is None if the step cannot run natively.
+    a question. `texts` has the words and the code of a command, which are searched like files of these names, but not
+    sent. The other fields are for Python; `read` is None if the step cannot run natively.
     """
 
     kind: str
@@ -45,6 +49,7 @@ class JobStep(NamedTuple):
     start: Start | None = None
     parts: Mapping[str, object] = {}
     read: ReadScript | None = None
+    texts: Mapping[str, bytes] = {}
 
     @property
     def name(self) -> str:
@@ -95,6 +100,45 @@ def _is_readable(path: Path) -> bool:
 
 def is_step(program: Named, arguments: Sequence[str] = ()) -> bool:
     return command_kind(program, arguments) is not None or is_python(program)
+
+
+def is_plain_command(program: Named, arguments: Sequence[str] = ()) -> bool:
+    """Return whether these words start a program that is no script. The job may have one that this machine lacks."""
+    name = os.fspath(program)
+    if not _COMMAND.fullmatch(name) or name in (MAKE, SNAKEMAKE_COMMAND):
+        return False
+    if os.path.isdir(name):  # a package often has the name of its console script
+        return bool(shutil.which(name)) and not os.path.isfile(Path(name, "__main__.py"))
+    if is_step(name, arguments):
+        return False
+    if INTERPRETER.fullmatch(name):
+        return bool(arguments) and arguments[0].startswith("-") and arguments[0] != MODULE
+    if not os.path.lexists(name) and Path(name).suffix in _BUILT_SUFFIXES:
+        return True
+    found = _find_program(name)
+    if not found or not _is_readable(Path(found)):
+        return False
+    with open(found, "rb") as file:
+        return file.read(4).startswith((b"\x7fELF", b"#!"))
+
+
+def _find_program(name: str) -> str | None:
+    """Return the file that a shell would start. It need not be executable, because results are saved without modes."""
+    return name if "/" in name and os.path.isfile(name) else shutil.which(name)
+
+
+def require_program(program: str, arguments: Sequence[str], *, is_first: bool) -> None:
+    """Raise UnreadableFile if a typed command seems misspelt. An earlier step may build the path of a later one."""
+    is_supplied = INTERPRETER.fullmatch(program) or ("/" in program and not is_first)
+    if is_plain_command(program, arguments) and not is_supplied and not _find_program(program):
+        fix = "check its name, or activate its environment; write ./NAME for a program that an earlier step builds"
+        raise UnreadableFile(f"{program} is neither a file nor an installed program", field="program", fix=fix)
+
+
+def join_texts(steps: Sequence[JobStep]) -> dict[str, bytes]:
+    """Return the `texts` of all steps. Those with the same name are joined."""
+    names = dict.fromkeys(name for step in steps for name in step.texts)
+    return {name: b"\n".join(step.texts[name] for step in steps if name in step.texts) for name in names}
 
 
 def makefile_of(arguments: Sequence[str]) -> Path | None:
@@ -151,15 +195,16 @@ def split_command(command: str) -> tuple[str, tuple[str, ...]]:
                 field="then",
                 fix=fix,
             )
-        del words[0]
+        if not is_plain_command(words[0], words[1:]):
+            del words[0]
     if words[1:] and words[0] == MODULE:
         words[:2] = [f"{MODULE} {words[1]}"]
-    if not words or not is_step(words[0], words[1:]):
+    if not words or not (is_step(words[0], words[1:]) or is_plain_command(words[0], words[1:])):
         *titles, last = (one.title for one in COMMAND_TYPES.values() if one.suffixes or one.file_names)
         limit = f"Python, a notebook, {', '.join(titles)} or {last}"
-        fix = 'pass its file, with its arguments in the same quotes: --then "fit.R 100"'
+        fix = 'pass it with its arguments in the same quotes: --then "fit.R 100" or --then "./sim 100"'
         raise InvalidField(
-            f"{command[:80]!r} cannot be a step of the job, because it does not name a supported kind of script",
+            f"{command[:80]!r} cannot be a step of the job, because it names neither a script nor a program",
             field="then",
             limit=limit,
             fix=fix,

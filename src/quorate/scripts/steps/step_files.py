@@ -22,7 +22,7 @@ from quorate.scripts.languages.python.file_needs import ScriptNeeds
 from quorate.scripts.languages.shell.language import SHELL
 from quorate.scripts.languages.text_search import SOURCE_BYTES_MAX, text_of
 from quorate.scripts.request import RunRequest
-from quorate.scripts.steps.job_step import JobStep, is_command_notebook, kind_of_file
+from quorate.scripts.steps.job_step import JobStep, is_command_notebook, join_texts, kind_of_file
 from quorate.scripts.steps.named_files import files_named_in, is_code, is_mentioned
 from quorate.scripts.working_folder import usual_folders
 
@@ -125,7 +125,8 @@ class _TextSearch:
 
     def needs(self, steps: Sequence[JobStep]) -> Iterator[Need]:
         commands = [step for step in steps if not step.script]
-        due = deque(step.source for step in commands if step.source)
+        texts = {Path(name): text for name, text in join_texts(steps).items()}
+        due = deque([*(step.source for step in commands if step.source and not step.texts), *texts])
         is_function = any(step.kind == "function" for step in steps)
         due += (file.source for file in self._found_by_python if is_code(file.source) and not is_function)
         if not due:
@@ -141,7 +142,7 @@ class _TextSearch:
             if notebook := notebooks.get(source):
                 named = files_named_in(source, read_code(notebook.files[notebook.path]), notebook.kind)
             else:
-                named = files_named_in(source, _read_code_of(source))
+                named = files_named_in(source, texts[source] if source in texts else _read_code_of(source))
             self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))
             yield from self._needs_of(filter(self._may_guess, named.stated), is_stated=True)
             yield from self._needs_of(filter(self._may_guess, named.matched), is_stated=False)

@@ -149,6 +149,7 @@ def test_each_step_has_its_kind_and_arguments():
     [
         ("a.csv", InvalidField, "cannot be a step"),
         ("", InvalidField, "cannot be a step"),
+        ("absent-program", UnreadableFile, "neither a file nor an installed program"),
         ("fit.R 'open", InvalidField, "close the quotes"),
         ("python3.8 clean.py", InvalidField, "--python-version"),
         ("absent.R", UnreadableFile, "does not exist"),
@@ -158,6 +159,18 @@ def test_a_wrong_step_is_refused_by_name(then, error, words):
     write({"clean.py": ""})
     with pytest.raises(error, match=words):
         draft_of("clean.py", then=[then])
+
+
+def test_the_code_of_an_r_one_liner_is_read_for_its_packages_and_files(asked):
+    write({"fit.R": "library(lme4)"})
+    code = "library(jsonlite); source('fit.R')"
+    assert sent_with("Rscript", arguments=["-e", code], is_project=True) == "Rscript.command.launcher.sh fit.R"
+    assert asked[-1].code[R]["Rscript.command.R"] == code.encode()
+    assert "fit.R" in asked[-1].code[R]
+
+
+def test_a_plain_word_outside_a_project_is_a_function_even_if_it_is_installed():
+    assert builder_of(RunRequest(program="sort")).build().program.function
 
 
 def test_make_gets_the_times_of_files_unless_the_job_is_public():
