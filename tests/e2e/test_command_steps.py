@@ -63,6 +63,11 @@ def test_a_script_that_an_earlier_step_writes_is_published_behind_env(author):
     assert author.run(f"publish {BUNDLE}").out == "4\n"
 
 
+def test_a_one_liner_that_makes_targets_does_not_see_their_store(author):
+    write({"_targets/objects/fit": "an old result"})
+    assert author.run("run --save bash -c ': \"tar_make()\"; ls . _targets/objects 2>&1; true'").out.count("fit") == 0
+
+
 def test_a_program_that_the_job_lacks_is_named(author):
     write({"build.sh": "true", "quorate.toml": 'program = "tally-none"'})
     assert "needs the program tally-none" in author.attempt("run").err

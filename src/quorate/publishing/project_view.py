@@ -86,7 +86,9 @@ def show_project(
     hidden = {*map(job.path_of, own)} - named
     given = {os.path.normpath(placed(name)[1]) for name in (*request.files, *request.folders)}
     caches: Iterable[Path] = (
-        Path(name) for name in _list_caches(drafted) if not any(f"{one}/".startswith(f"{name}/") for one in given)
+        Path(name)
+        for name in _list_caches(drafted, request)
+        if not any(f"{one}/".startswith(f"{name}/") for one in given)
     )
     caches = chain(caches, () if any(".git" in Path(one).parts for one in given) else _list_history())
     excluded = (*excluded, Path(LOCK_FILE), *filter(os.path.exists, caches))
@@ -132,9 +134,10 @@ def list_parents(paths: Collection[str]) -> set[str]:
     return {path[: slash.start()] for path in paths for slash in re.finditer("/", path)} - {OUTSIDE[:-1]}
 
 
-def _list_caches(drafted: JobTree) -> list[str]:
+def _list_caches(drafted: JobTree, request: RunRequest) -> list[str]:
     """Return the folders in which the tools of a language would keep what is merely up to date."""
     files = {name_of(path): content for path, content in drafted.files.items() if isinstance(content, bytes)}
+    files[""] = os.fsencode("\n".join((*request.arguments, *request.then)))  # the code of a one-liner is in no file
     return [name for language in LANGUAGES for name in language.list_caches(files)]
 
 
