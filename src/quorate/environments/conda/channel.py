@@ -23,7 +23,7 @@ import rattler
 from rattler import exceptions
 from rattler.networking.middleware import AddHeadersMiddleware, RetryMiddleware
 
-from quorate.environments.conda.requirement import PYTHON, R_BASE
+from quorate.environments.conda.requirement import PYTHON, R_BASE, Requirement
 from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.conda import MIRROR_VARIABLE, download
 from quorate.execute.packages.connections import connection_settings, open_address
@@ -113,6 +113,9 @@ class CondaForge:
         """Return the builds of a package, the lowest version first."""
         self.load([name])
         return self._builds[name]
+
+    def has_build(self, requirement: Requirement) -> bool:
+        return any(build.matches(requirement.spec) for build in self.builds_of(requirement.name))
 
     def has_file(self, spec: str, checksum: str) -> bool:
         """Return whether a build that matches has this MD5 or SHA-256.

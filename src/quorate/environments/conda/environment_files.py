@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -36,6 +36,7 @@ class EnvironmentFile(NamedTuple):
 
     `channels` has the short name of each channel that the file names. An explicit file lists the exact files of an
     environment for Linux on x86-64, which conda installs without solving. `variables` are set on activation.
+    `bound` has the channel of each package that is listed with one, as in `bioconda::samtools`.
     """
 
     path: Path
@@ -44,6 +45,7 @@ class EnvironmentFile(NamedTuple):
     pip_lines: tuple[str, ...] = ()
     is_explicit: bool = False
     variables: tuple[str, ...] = ()
+    bound: Mapping[str, str] = {}
 
     def names_any(self, patterns: Iterable[str]) -> bool:
         """Return whether the file lists a package whose whole name matches one of the patterns."""
@@ -86,6 +88,7 @@ def _read_yaml(path: Path, text: str) -> EnvironmentFile:
         channels=_short_names(named),
         pip_lines=tuple(pip_lines),
         variables=tuple(variables) if isinstance(variables, dict) else (),
+        bound=_bind_packages(parsed),
     )
 
 
@@ -142,8 +145,7 @@ def _texts_of(value: object, key: str, name: str) -> list[str]:
 
 
 def _read_list(path: Path, text: str) -> EnvironmentFile:
-    requirements = list[Requirement]()
-    channels = list[str]()
+    parsed = list[tuple[str, Requirement]]()
     pip_lines = list[str]()
     is_explicit = "@EXPLICIT" in text
     for line in map(str.strip, text.splitlines()):
@@ -156,17 +158,23 @@ def _read_list(path: Path, text: str) -> EnvironmentFile:
             checksum = found["checksum"] or ""
             requirement = Requirement(found["name"], version, found["build"], "declared", path.name)
             is_ours = _short_names([found["channel"]]) == (CONDA_FORGE,) and found["subdir"] in ("linux-64", "noarch")
-            requirements.append(replace(requirement, checksum=checksum) if is_ours else requirement)
-            channels.append(found["channel"])
+            parsed.append((found["channel"], replace(requirement, checksum=checksum) if is_ours else requirement))
             is_explicit &= is_ours
             continue
         channel, requirement = parse_requirement(line.partition(" #")[0], path.name)
         if requirement.build == "pypi_0":
             pip_lines.append(requirement.name + requirement.version)
         else:
-            requirements.append(requirement)
-            channels.append(channel or ANACONDA)
-    return EnvironmentFile(path, tuple(requirements), _short_names(channels), tuple(pip_lines), is_explicit)
+            parsed.append((channel, requirement))
+    requirements = tuple(requirement for _, requirement in parsed)
+    channels = _short_names([channel or ANACONDA for channel, _ in parsed])
+    return EnvironmentFile(path, requirements, channels, tuple(pip_lines), is_explicit, bound=_bind_packages(parsed))
+
+
+def _bind_packages(parsed: list[tuple[str, Requirement]]) -> dict[str, str]:
+    """Return the short name of the channel of each package that has one. conda-forge stands for Anaconda's."""
+    bound = {one.name: name for channel, one in parsed if channel for name in _short_names([channel])}
+    return {package: CONDA_FORGE if name == ANACONDA else name for package, name in bound.items()}
 
 
 def _short_names(channels: list[str]) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ from quorate.environments.conda.environment_files import ANACONDA, CONDA_FORGE, 
 from quorate.environments.conda.needs import CondaLock, CondaNeeds
 from quorate.environments.conda.project import CondaProject
 from quorate.environments.conda.python_names import conda_name, pypi_name
-from quorate.environments.conda.question import Answer, ChangedPin, Question
+from quorate.environments.conda.question import Answer, ChangedPin, NamedChannels, Question, UnusableChannel
 from quorate.environments.conda.r_description import SourceWish
 from quorate.environments.conda.requirement import (
     PYTHON,
@@ -31,7 +31,7 @@ from quorate.environments.conda.requirement import (
 )
 from quorate.environments.conda.summary import describe_interpreter, format_day, suggest_date
 from quorate.environments.stored_json import store_json
-from quorate.environments.version_options import NEAREST, UnmetPin, VersionOptions
+from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.errors import Fix, MissingPackage, Options, UserError
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.files.file_formatting import plural, some
@@ -59,7 +59,13 @@ def lock_conda(
     if all(one.need == "constraint" for one in question.requirements):
         return CondaLock()
     solve = partial(answer_question, note=note, remembers=needs.remembers)
-    answer = solve(question)
+    try:
+        answer = solve(question)
+    except UnusableChannel as fault:
+        if project.environment and (for_pip := project.environment.path.with_name("requirements.txt")).is_file():
+            fix = Fix("use the list for pip with ", Options(packages_from=os.path.relpath(for_pip)), ", ", fault.advice)
+            raise UnmetPin(fault.message, field=fault.field, fix=fix) from None
+        raise
     lock = CondaLock(answer.packages, tools=answer.tools)
     if answer.unmet:
         from quorate.environments.conda.source_packages import SourcePackages  # most jobs build nothing
@@ -99,7 +105,8 @@ class _CondaJob:
         self._has_compilers = any(one.needs_compilers for one in needs.interpreters)
         self._has_compilers |= not system_packages.COMPILER_PROGRAMS.isdisjoint(needs.programs or ())
         self._environment = self._choose_environment()
-        wanted = list(self._environment_requirements(self._environment)) if self._environment else []
+        self._listed = tuple(self._environment_requirements(self._environment)) if self._environment else ()
+        wanted = list(self._listed)
         for interpreter in needs.interpreters:
             wanted += interpreter.list_requirements()
             self.warnings += interpreter.warnings
@@ -151,7 +158,19 @@ class _CondaJob:
             has_compilers=self._has_compilers,
             has_tools=self._needs.has_tools,
             has_python_2=any(one.package == PYTHON for one in interpreters),
+            channels=self._name_channels(),
         )
+
+    def _name_channels(self) -> NamedChannels | msgspec.UnsetType:
+        environment = self._environment
+        if environment is None:
+            return msgspec.UNSET
+        names = dict.fromkeys((*environment.channels, *environment.bound.values(), CONDA_FORGE))
+        order = tuple(name for name in names if name != ANACONDA)
+        if order == (CONDA_FORGE,):
+            return msgspec.UNSET
+        bound = {one.name: environment.bound[one.name] for one in self._listed if one.name in environment.bound}
+        return NamedChannels(environment.path.name, order, self._listed, bound)
 
     def summarise(self, answer: Answer, lock: CondaLock) -> Iterator[tuple[str, str]]:
         versions = lock.versions
@@ -206,20 +225,6 @@ class _CondaJob:
 
     def _environment_requirements(self, environment: EnvironmentFile) -> Iterator[Requirement]:
         source = environment.path.name
-        if others := some([name[:40] for name in environment.channels if name not in (CONDA_FORGE, ANACONDA)]):
-            if not self._options.nearest:
-                fix = Fix("add ", NEAREST, " to take the same packages from conda-forge")
-                if (for_pip := environment.path.with_name("requirements.txt")).is_file():
-                    fix = Fix(
-                        "use the list for pip with ", Options(packages_from=os.path.relpath(for_pip)), ", or ", fix
-                    )
-                raise UnmetPin(
-                    f"a job cannot use the channel {others}, only conda-forge, as a source of conda packages",
-                    field=source,
-                    fix=fix,
-                )
-            said = f"{source}: with --nearest-versions, conda-forge replaces the channel {others}"
-            self.warnings.append(VersionNote(said))
         if environment.variables:
             self.warnings.append(f"{source}: its variables {some(environment.variables)} are not set; use --env")
         requirements = list(environment.requirements)

@@ -5,7 +5,28 @@ from __future__ import annotations
 import msgspec
 
 from quorate.environments.conda.requirement import Requirement
+from quorate.environments.version_options import NEAREST, UnmetPin
+from quorate.errors import Fix
 from quorate.model.environment_lock import CondaPackage
+
+
+class NamedChannels(msgspec.Struct, frozen=True):
+    """The channels of the environment file `source`, in the `order` of their priority. conda-forge is among them.
+
+    `listed` are the file's requirements. `bound` has the channel of each package for which the file names one.
+    """
+
+    source: str
+    order: tuple[str, ...]
+    listed: tuple[Requirement, ...]
+    bound: dict[str, str]
+
+
+class UnusableChannel(UnmetPin):
+    """A job cannot get what conda would take from a channel. With `--nearest-versions`, conda-forge replaces it."""
+
+    def __init__(self, cause: str, source: str, fix: str) -> None:
+        super().__init__(cause, field=source, fix=Fix(f"{fix}, or add ", NEAREST, " to use only conda-forge"))
 
 
 class Question(msgspec.Struct, frozen=True):
@@ -22,6 +43,8 @@ class Question(msgspec.Struct, frozen=True):
     as dependencies. Those among them that are `built` get their system libraries and the tools for building. With
     `has_compilers`, the job itself gets compilers. With `has_tools`, only its builds of Python packages get them.
     A package in `accepts_later` is taken even if conda-forge got it only long after the date.
+
+    `channels` is unset if the project names none that conda-forge does not stand for, so it keeps its stored answers.
     """
 
     requirements: tuple[Requirement, ...]
@@ -38,6 +61,7 @@ class Question(msgspec.Struct, frozen=True):
     has_tools: bool = False
     has_python_2: bool = False
     accepts_later: tuple[str, ...] = ()
+    channels: NamedChannels | msgspec.UnsetType = msgspec.UNSET
 
 
 class ChangedPin(msgspec.Struct, frozen=True):

@@ -7,10 +7,12 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from quorate.environments.conda.channel import Build, CondaForge, is_valid_spec
+from quorate.environments.conda.channel_choice import open_channels
 from quorate.environments.conda.dated_versions import DatedVersions, bound_by_pins, list_too_late, release_times
+from quorate.environments.conda.environment_files import CONDA_FORGE
 from quorate.environments.conda.omitted_bounds import RBounds, add_linked_libraries
 from quorate.environments.conda.pinned_versions import PinnedVersions
-from quorate.environments.conda.question import Answer, ChangedPin, Question
+from quorate.environments.conda.question import Answer, ChangedPin, NamedChannels, Question, UnusableChannel
 from quorate.environments.conda.requirement import PYTHON, R_BASE, Requirement
 from quorate.environments.conda.search import Search, Wish
 from quorate.environments.conda.summary import format_day
@@ -54,7 +56,22 @@ def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
             raise InvalidField(
                 f"the conda requirement {one.spec[:80]!r} does not name a version", field=one.source, fix=fix
             )
-    channel = CondaForge(note)
+    named = question.channels
+    if not isinstance(named, NamedChannels):
+        return _solve_with(CondaForge(note), question)
+    try:
+        return _solve_with(open_channels(named, note), question)
+    except UnusableChannel:
+        if not question.nearest:
+            raise
+    answer = _solve_with(CondaForge(note), question)
+    others = some([name[:40] for name in named.order if name != CONDA_FORGE])
+    said = f"{named.source}: with --nearest-versions, conda-forge replaces the channel {others}"
+    return replace(answer, warnings=(said, *answer.warnings))
+
+
+def _solve_with(channel: CondaForge, question: Question) -> Answer:
+    python = question.python_if_brought
     channel.load(one.name for one in question.requirements)
     solver = _Solver(channel, question)
     builds = solver.solve()
@@ -181,7 +198,7 @@ class _Solver:
         If an export lists both conda-forge and Anaconda's channels, only this shows whose builds it had.
         """
         pins = (one for one in self._requirements if is_system_package(one.name) and one.need == "declared")
-        return not all(any(build.matches(one.spec) for build in self._channel.builds_of(one.name)) for one in pins)
+        return not all(map(self._channel.has_build, pins))
 
     def _listed_files(self) -> Iterator[Build]:
         """Check the listed hashes, and yield the builds of an explicit list if the channel has them all.

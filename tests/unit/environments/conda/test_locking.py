@@ -259,13 +259,29 @@ def test_an_export_of_conda_forge_keeps_its_system_libraries_too(project):
 
 
 @pytest.mark.parametrize(
-    ("spec", "channel"), [("pandas", "https://me:secret@mirror.example/bioconda/"), ("bioconda::pandas", "defaults")]
+    ("spec", "channels", "cause"),
+    [
+        ("pandas", ["https://me:secret@mirror.example/lab/"], "whose packages conda would prefer"),
+        ("pandas", ["defaults", "lab", "conda-forge"], "whose packages conda would prefer"),
+        ("lab::pandas", ["conda-forge"], "from which conda would take pandas"),
+        ("pandas=0.9", ["conda-forge", "lab"], "from which conda would take pandas 0.9"),
+        ("pandas=1.5.3=lab_0", ["conda-forge", "lab"], "from which conda would take pandas 1.5.3"),
+        ("r-inhouse", ["conda-forge", "lab"], "from which conda would take r-inhouse"),
+    ],
 )
-def test_refuses_another_channel_by_name(project, spec, channel):
-    project.declare(spec, channels=[channel])
-    with pytest.raises(UnmetPin, match="channel bioconda, only conda-forge, as a source of conda packages; fix: "):
+def test_refuses_another_channel_from_which_conda_may_take_a_package(project, spec, channels, cause):
+    project.declare("python", spec, channels=channels)
+    project.write("requirements.txt", "pandas")
+    with pytest.raises(UnmetPin, match=f"a job cannot use the channel lab, {cause}.*use the list for pip"):
         project.lock_python()
-    assert "conda-forge replaces the channel bioconda" in project.lock_python(nearest=True).warnings[0]
+    assert any("conda-forge replaces the channel lab" in line for line in project.lock_python(nearest=True).warnings)
+
+
+def test_a_channel_from_which_nothing_is_needed_stops_nothing(project):
+    project.declare("python=3.8", "pandas=1.5.3")
+    alone = project.lock_python()
+    project.declare("python=3.8", "pandas=1.5.3", channels=["conda-forge", "bioconda", "lab", "defaults"])
+    assert project.lock_python() == alone
 
 
 def test_does_not_follow_a_channel_to_another(project, tmp_path, monkeypatch):
