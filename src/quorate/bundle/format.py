@@ -107,13 +107,14 @@ class OutputFile(Document, frozen=True, omit_defaults=True):
         return self.size_bytes is None
 
 
-class CondaFile(Document, frozen=True):
-    """A conda-forge package that the run used."""
+class CondaFile(Document, frozen=True, omit_defaults=True):
+    """A package that the run used. It is of conda-forge, unless it `is_bioconda`."""
 
     subdir: Literal["linux-64", "noarch"]
     file_name: FilePath
     sha256: Sha256
     size_bytes: Amount
+    is_bioconda: bool = False
 
 
 class WheelFile(Document, frozen=True):

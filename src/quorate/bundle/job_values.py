@@ -74,11 +74,11 @@ def build_lock(runtime: NativeRuntime) -> EnvironmentLock:
 
 
 def _describe_conda(package: CondaPackage) -> CondaFile:
-    return CondaFile(package.subdir, package.file_name, package.sha256.hex(), package.size_bytes)
+    return CondaFile(package.subdir, package.file_name, package.sha256.hex(), package.size_bytes, package.is_bioconda)
 
 
 def _read_conda(entry: CondaFile) -> CondaPackage:
-    return CondaPackage(entry.subdir, entry.file_name, bytes.fromhex(entry.sha256), entry.size_bytes)
+    return CondaPackage(entry.subdir, entry.file_name, bytes.fromhex(entry.sha256), entry.size_bytes, entry.is_bioconda)
 
 
 def _describe_build(build: PackageBuild) -> BuiltPackage:

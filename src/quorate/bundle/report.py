@@ -216,6 +216,7 @@ def _describe_packages(packages: Sequence[Package]) -> Iterator[tuple[str, str]]
     if carried := list_names("bundle"):
         yield "carried", f"{', '.join(carried)}: the author's own wheels, from no index"
     yield "conda", _shorten(list_names("conda-forge"))
+    yield "bioconda", _shorten(list_names("bioconda"))
 
 
 def _describe_outputs(report: BundleCheck) -> str:

@@ -81,8 +81,8 @@ class ReaderTrust(NamedTuple):
 
 
 class Package(msgspec.Struct, frozen=True):
-    """A package of the run. `source` is `conda-forge`, `index`, `bundle` for a wheel that the bundle contains, or the
-    origin of a package that is built from source, such as `cran` or `github`."""
+    """A package of the run. `source` is `conda-forge`, `bioconda`, `index`, `bundle` for a wheel that the bundle
+    contains, or the origin of a package that is built from source, such as `cran` or `github`."""
 
     name: str
     version: str
@@ -388,8 +388,11 @@ def _list_packages(recipe: Recipe) -> tuple[Package, ...]:
     carried = {wheel.file_name for wheel in recipe.carried_wheels}
     packages = []
     for locked in build_lock(recipe.runtime).packages:
-        source = "bundle" if locked.file_name in carried else "index" if isinstance(locked, Wheel) else "conda-forge"
-        source = locked.origin if isinstance(locked, SourceArchive) else source
+        source: str
+        if isinstance(locked, Wheel):
+            source = "bundle" if locked.file_name in carried else "index"
+        else:
+            source = locked.origin if isinstance(locked, SourceArchive) else locked.channel
         packages.append(Package(name=locked.package, version=locked.version, source=source, sha256=locked.sha256.hex()))
     return tuple(packages)
 

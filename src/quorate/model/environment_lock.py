@@ -1,15 +1,19 @@
 """EnvironmentLock: the conda packages and wheels of a native job. It is the program of such a job, so it is public."""
 
 import re
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.codec import Part, Value
+from quorate.model.protocols import Since
 from quorate.model.units import KIB, MIB, Bytes32, Count
 from quorate.model.wheel_lock import WHEELS_MAX, Wheel, WheelLock
 
+CondaChannel: TypeAlias = Literal["conda-forge", "bioconda"]
+CONDA_FORGE: Final = "conda-forge"
+BIOCONDA: Final = "bioconda"
 CONDA_PACKAGES_MAX = 1024
 CONDA_BYTES_MAX = 4096 * MIB
 PYTHON_VERSIONS = tuple(f"3.{minor}" for minor in range(6, 15))
@@ -22,17 +26,23 @@ _FILE_NAME = re.compile(r"([a-z0-9_][a-z0-9_.-]*)-([\w.+!]+)-([\w.+]+)\.(?:conda
 
 
 class CondaPackage(Part, frozen=True):
-    """One file of a conda package. A job names no channel and no address: each provider asks its own sources."""
+    """One file of a conda package. It is of conda-forge, unless it `is_bioconda`.
+    A job names no address: each machine asks its own source for that channel."""
 
     subdir: Literal["linux-64", "noarch"]
     file_name: Annotated[str, msgspec.Meta(max_length=255)]
     sha256: Bytes32
     size_bytes: Count
+    is_bioconda: Annotated[bool, Since(13)] = False
 
     def __post_init__(self) -> None:
         """`file_name` has the form NAME-VERSION-BUILD.conda or NAME-VERSION-BUILD.tar.bz2."""
         if not _FILE_NAME.fullmatch(self.file_name):
             raise InvalidField(f"{self.file_name[:80]!r} is not the name of a conda package", field="file_name")
+
+    @property
+    def channel(self) -> CondaChannel:
+        return BIOCONDA if self.is_bioconda else CONDA_FORGE
 
     @property
     def package(self) -> str:
@@ -90,6 +100,10 @@ class EnvironmentLock(Value, frozen=True, tag="environment_lock"):
     def has_compiler(self) -> bool:
         """Whether the job can compile. Its packages then keep their headers and static libraries."""
         return any(one.package == C_COMPILER for one in self.conda)
+
+    @property
+    def has_bioconda(self) -> bool:
+        return any(isinstance(one, CondaPackage) and one.is_bioconda for one in self.packages)
 
     @property
     def packages(self) -> tuple[CondaPackage | Wheel, ...]:

@@ -33,7 +33,12 @@ import { describeStep } from "./job-names.js";
 import { memberView, resultsCard, tagCopy } from "./results-view.js";
 
 const README = /^readme(\.(md|markdown|txt|rst))?$/i;
-const SOURCES = { "conda-forge": "conda-forge", index: "Python package index", bundle: "The author's own wheel" };
+const SOURCES = {
+  "conda-forge": "conda-forge",
+  bioconda: "bioconda",
+  index: "Python package index",
+  bundle: "The author's own wheel",
+};
 const ORIGINS = {
   cran: "CRAN",
   bioconductor: "Bioconductor",
@@ -263,7 +268,7 @@ export function packagesCard({ recipe: { runtime } }: ConsistentBundle, facts: F
     if (!rows.length) return card("Packages", "", element("p.note", "The runtime has only Python's standard library."));
     return card("Packages", "", disclosure(`${countOf(rows.length, "package")} of the runtime`, packageTable(rows)));
   }
-  const rank = ({ source }: Package) => ["bundle", "index", "conda-forge"].indexOf(source);
+  const rank = ({ source }: Package) => ["bundle", "index", "bioconda", "conda-forge"].indexOf(source);
   const packages = listPackages(runtime).sort((one, other) => rank(one) - rank(other));
   const isOfGit = ({ reference }: BuiltPackage) => reference.includes("/");
   const builds = runtime.builds.toSorted((one, other) => +isOfGit(other) - +isOfGit(one));

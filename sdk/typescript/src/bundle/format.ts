@@ -57,7 +57,9 @@ const step = object({
   import_folders: paths,
 });
 
-const condaFiles = list(object({ subdir: oneOf("linux-64", "noarch"), file_name: path, ...content }));
+const condaFiles = list(
+  object({ subdir: oneOf("linux-64", "noarch"), file_name: path, ...content, is_bioconda: orDefault(boolean, false) }),
+);
 const checksum = matching(/^[0-9a-f]{8}$/, "a checksum");
 const shortText = text(255);
 

@@ -13,7 +13,7 @@ import { buildStarter } from "./wasm-starter.js";
 export interface Package {
   readonly name: string;
   readonly version: string;
-  readonly source: "conda-forge" | "index" | "bundle";
+  readonly source: "conda-forge" | "bioconda" | "index" | "bundle";
   readonly fileName: string;
   readonly sizeBytes: bigint;
 }
@@ -35,15 +35,17 @@ export const sortFiles = (files: RunFile[]): RunFile[] => files.toSorted((one, o
 /** Return all packages but the `builds`. Throws InvalidField for a malformed name. */
 export function listPackages({ conda, wheels, tools }: NativeRuntime): Package[] {
   const describe = (file: { file_name: string; size_bytes: bigint }, source: Package["source"]): Package => {
-    const [, name, version] = (source === "conda-forge" ? CONDA_NAME : WHEEL_NAME).exec(file.file_name) ?? [];
+    const isConda = source === "conda-forge" || source === "bioconda";
+    const [, name, version] = (isConda ? CONDA_NAME : WHEEL_NAME).exec(file.file_name) ?? [];
     if (!name) throw new InvalidField(`'${file.file_name.slice(0, 80)}' is not the name of a package`);
-    const normalized = source === "conda-forge" ? name : name.replace(/[_.]+/g, "-").toLowerCase();
+    const normalized = isConda ? name : name.replace(/[_.]+/g, "-").toLowerCase();
     return { name: normalized, version, source, fileName: file.file_name, sizeBytes: file.size_bytes };
   };
+  const describeConda = (file: (typeof conda)[number]) => describe(file, file.is_bioconda ? "bioconda" : "conda-forge");
   return [
-    ...conda.map((file) => describe(file, "conda-forge")),
+    ...conda.map(describeConda),
     ...wheels.map((file) => describe(file, file.carried ? "bundle" : "index")),
-    ...tools.map((file) => describe(file, "conda-forge")),
+    ...tools.map(describeConda),
   ];
 }
 

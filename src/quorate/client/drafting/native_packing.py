@@ -56,6 +56,8 @@ _PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PRO
 )
 _COMPILING_MODULES = frozenset({"brian2", "cmdstanpy", "pyximport", "pythran"})
 """These Python libraries compile what a script gives them."""
+_FIRST_WITH_BIOCONDA = 4
+"""A provider that has only earlier editions cannot decode a lock with a package of bioconda."""
 
 
 class NativeJob:
@@ -109,6 +111,8 @@ class NativeJob:
         packings: list[Packing] = []
         for edition in reversed(EDITIONS):
             if not edition.has_starter or (edition == SECOND_EDITION and self._needs_third_edition(locked.lock, needs)):
+                break
+            if edition.number < _FIRST_WITH_BIOCONDA and locked.lock.has_bioconda:
                 break
             rebuild = None
             # A provider may lack later editions, and a bundle names one edition for both the job and its builds.

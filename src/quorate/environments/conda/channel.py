@@ -1,4 +1,4 @@
-"""Asks conda-forge for its packages, and solves for the platform of native jobs. Only this module knows rattler."""
+"""Asks the channels for their packages, and solves for the platform of native jobs. Only this module knows rattler."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import os
 import re
 import tempfile
 import time
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from datetime import UTC, timedelta
@@ -20,18 +20,19 @@ from typing import Any, TypeVar
 from urllib.parse import unquote
 
 import rattler
+from msgspec.structs import replace
 from rattler import exceptions
 from rattler.networking.middleware import AddHeadersMiddleware, RetryMiddleware
 
 from quorate.environments.conda.requirement import PYTHON, R_BASE, Requirement
 from quorate.errors import MissingPackage, WorldError
-from quorate.execute.packages.conda import MIRROR_VARIABLE, download
+from quorate.execute.packages.conda import MIRROR_VARIABLES, download, locate_channel
 from quorate.execute.packages.connections import connection_settings, open_address
 from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.execute.packages.retries import StatusError, call_with_retries, find_busy_address
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
 
 SLOW_S = 1.5
 REQUEST_S = 120
@@ -83,28 +84,42 @@ class Build:
 
 
 class CondaForge:
-    """The channel, or the mirror of it that the user has set. Its methods raise WorldError if it does not answer."""
+    """conda-forge, alone or with bioconda, or the user's mirrors of them. Methods raise WorldError if one is silent.
 
-    def __init__(self, note: Callable[[str], None]) -> None:
+    `names` are in the order of priority. A package that is `bound` to one of them is taken from no other.
+    """
+
+    def __init__(
+        self, note: Callable[[str], None], names: Sequence[CondaChannel] = (CONDA_FORGE,), bound: Mapping[str, str] = {}
+    ) -> None:
+        self.names = names
+        self.title = " with ".join(names)
+        self._bound = bound
+        self._bioconda_urls: set[str] = set()
         self._note = note
         self._slow_at: float | None = time.monotonic() + SLOW_S
         self._builds: dict[str, list[Build]] = {}
-        mirror, client = _connect_to(os.environ.get(MIRROR_VARIABLE, ""))
+        addresses, client = _connect_to(map(locate_channel, names))
         self._make_gateway = partial(rattler.Gateway, cache_dir=_make_private_cache(), client=client)
         self._gateway = self._make_gateway()
         try:
-            self._channel = rattler.Channel(mirror or "conda-forge")
+            self._channels = dict(zip(names, map(rattler.Channel, addresses), strict=True))
         except exceptions.InvalidChannelError as fault:
-            raise _unreachable(fault) from None
+            raise _unreachable(fault, names) from None
 
     def load(self, names: Iterable[str]) -> None:
         """Fetch the builds of several packages at once."""
         missing = sorted(set(names) - self._builds.keys())
         if not missing:
             return
-        # A channel can refer to other channels. They are never followed.
-        query = partial(self._query, [self._channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled")
-        builds = [Build(record) for records in self._wait_for(query) for record in records]
+        builds: list[Build] = []
+        for origin, channel in self._channels.items():
+            # A channel can refer to other channels. They are never followed.
+            query = partial(self._query, [channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled")
+            found = [Build(record) for records in self._wait_for(query) for record in records]
+            builds += (build for build in found if self._bound.get(build.name, origin) == origin)
+            if origin == BIOCONDA:
+                self._bioconda_urls.update(build.record.url for build in found)
         self._builds |= {name: [] for name in missing}
         for build in sorted(builds, key=lambda build: (build.order, build.time_s)):
             self._builds[build.name].append(build)
@@ -124,7 +139,7 @@ class CondaForge:
         """
         query = partial(
             self._query,
-            [self._channel],
+            list(self._channels.values()),
             _SUBDIRS,
             [spec],
             recursive=False,
@@ -146,8 +161,9 @@ class CondaForge:
         ]
         solving = partial(
             rattler.solve,
-            [self._channel],
-            [_parse_spec(spec) for spec in specs],
+            list(self._channels.values()),
+            [self._bind_spec(spec) for spec in specs],
+            channel_priority=rattler.ChannelPriority.Flexible,  # conda's default
             platforms=_SUBDIRS,
             pinned_packages=[_without_dependencies(build) for build in fixed],
             virtual_packages=machine,
@@ -167,22 +183,30 @@ class CondaForge:
         given = {build.name: build for build in fixed}
         return [given.get(record.name.normalized) or Build(record) for record in records]
 
+    def _bind_spec(self, spec: str) -> Any:
+        parsed = _parse_spec(spec)
+        for name, channel in self._channels.items():
+            if self._bound and self._bound.get(parsed.name.normalized) == name:
+                return _parse_spec(f"{channel.base_url}::{spec}")
+        return parsed
+
     def describe(self, build: Build) -> CondaPackage:
         """Return the lock entry for a build. Download the file to hash it if the channel states no SHA-256."""
         record = build.record
+        if BIOCONDA in self.names:
+            self.load([build.name])
         package = CondaPackage(record.subdir, record.file_name, record.sha256 or bytes(32), record.size or 0)
+        package = replace(package, is_bioconda=record.url in self._bioconda_urls)
         if record.sha256:
             return package
         with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
             fault = self._wait_for(partial(download, package, Path(folder)))
             content = b"" if fault else Path(folder, package.file_name).read_bytes()
         if fault or record.md5 not in (None, hashlib.md5(content, usedforsecurity=False).digest()):
-            what = (
-                f"{package.file_name} could not be downloaded from conda-forge: "
-                f"{fault or 'its MD5 is not the stated one'}"
-            )
+            cause = fault or "its MD5 is not the stated one"
+            what = f"{package.file_name} could not be downloaded from {package.channel}: {cause}"
             raise WorldError(what, field="dependencies", fix="try again")
-        return CondaPackage(package.subdir, package.file_name, hashlib.sha256(content).digest(), len(content))
+        return replace(package, sha256=hashlib.sha256(content).digest(), size_bytes=len(content))
 
     async def _query(self, *arguments: Any, **options: Any) -> Any:
         """Query the current gateway, which `_wait_for` may replace between two tries."""
@@ -194,44 +218,47 @@ class CondaForge:
             result = thread.submit(asyncio.run, work())
             if self._slow_at is not None and not wait([result], max(0, self._slow_at - time.monotonic())).done:
                 self._slow_at = None
-                self._note(ProgressNote("choosing the packages from conda-forge; the next run will remember them"))
+                self._note(ProgressNote(f"choosing the packages from {self.title}; the next run will remember them"))
             return result.result()
         except (exceptions.GatewayError, exceptions.FetchRepoDataError, OSError) as fault:
             if may_repeat and (busy := find_busy_address(str(fault))):
-                _wait_until_ready(busy)
+                _wait_until_ready(busy, self.names)
                 return self._wait_for(work, may_repeat=False)
             if may_repeat and "403 Forbidden" in str(fault):  # some mirrors respond so for the formats that they lack
                 plain = rattler.SourceConfig(zstd_enabled=False, bz2_enabled=False, sharded_enabled=False)
                 self._gateway = self._make_gateway(default_config=plain)
                 return self._wait_for(work, may_repeat=False)
-            raise _unreachable(fault) from None
+            raise _unreachable(fault, self.names) from None
         finally:
             thread.shutdown(wait=False)
 
 
-def _wait_until_ready(address: str) -> None:
+def _wait_until_ready(address: str, names: Sequence[CondaChannel]) -> None:
     """Wait as long as a busy server asks, which rattler does not. Raise WorldError if it stays busy."""
     settings = connection_settings({}, os.environ)
+    mirrors = [os.environ.get(MIRROR_VARIABLES[name], "") for name in names]
     try:
-        call_with_retries(
-            partial(open_address, address, settings, {}, [os.environ.get(MIRROR_VARIABLE, "")], REQUEST_S)
-        ).close()
+        call_with_retries(partial(open_address, address, settings, {}, mirrors, REQUEST_S)).close()
     except (OSError, HTTPException, ValueError) as fault:
         if isinstance(fault, StatusError) and fault.is_temporary:  # rattler's next request judges any other failure
-            raise _unreachable(fault) from None
+            raise _unreachable(fault, names) from None
 
 
-def _connect_to(mirror: str) -> tuple[str, Any]:
-    """Return the address without its login, which rattler would store, and a client that sends it as a header."""
-    found = re.fullmatch(r"(https?://)([^/:]*)(?::([^/]*))?@(\[[^/]*]|[^/:@]+)(.*)", mirror)
-    if not found:
-        return mirror, rattler.Client.default_client(max_retries=RETRIES, timeout=REQUEST_S)
-    scheme, user, password, own_host, rest = found.groups("")
-    login = base64.b64encode(unquote(f"{user}:{password}").encode()).decode()
-    add_login = AddHeadersMiddleware(
-        lambda host, _: {"Authorization": f"Basic {login}"} if host == own_host.lower() else None
-    )
-    return scheme + own_host + rest, rattler.Client([RetryMiddleware(RETRIES), add_login], timeout=REQUEST_S)
+def _connect_to(mirrors: Iterable[str]) -> tuple[list[str], Any]:
+    """Return the addresses without their logins, which rattler would store, and a client that sends them as headers."""
+    addresses = []
+    headers = {}
+    for mirror in mirrors:
+        if found := re.fullmatch(r"(https?://)([^/:]*)(?::([^/]*))?@(\[[^/]*]|[^/:@]+)(.*)", mirror):
+            scheme, user, password, host, rest = found.groups("")
+            login = base64.b64encode(unquote(f"{user}:{password}").encode()).decode()
+            headers[host.lower()] = {"Authorization": f"Basic {login}"}
+            mirror = scheme + host + rest
+        addresses.append(mirror)
+    if not headers:
+        return addresses, rattler.Client.default_client(max_retries=RETRIES, timeout=REQUEST_S)
+    add_login = AddHeadersMiddleware(lambda host, _: headers.get(host))
+    return addresses, rattler.Client([RetryMiddleware(RETRIES), add_login], timeout=REQUEST_S)
 
 
 def _make_private_cache() -> Path:
@@ -276,12 +303,15 @@ def _without_dependencies(build: Build) -> Any:
     return rattler.RepoDataRecord(bare, record.file_name, record.url, record.channel)
 
 
-def _unreachable(fault: Exception) -> WorldError:
+def _unreachable(fault: Exception, names: Sequence[CondaChannel]) -> WorldError:
     cause = re.sub(r"\(?\w+://\S+", "", str(fault).strip().rpartition("\n")[2])  # an address may hold a password
-    where = f"the mirror in {MIRROR_VARIABLE}" if os.environ.get(MIRROR_VARIABLE) else "conda-forge"
-    fix = f"check the network and try again, or set {MIRROR_VARIABLE} to a mirror of conda-forge"
+    variables = {name: MIRROR_VARIABLES[name] for name in names}
+    where = " or ".join(f"the mirror in {one}" if os.environ.get(one) else name for name, one in variables.items())
+    fix = (
+        f"check the network and try again, or set {' or '.join(variables.values())} to a mirror of {' or '.join(names)}"
+    )
     if "peer certificate" in cause:
         fix = CERTIFICATE_FIX
-    elif os.environ.get(MIRROR_VARIABLE) and re.search(r"\b40[13] ", cause):
+    elif any(map(os.environ.get, variables.values())) and re.search(r"\b40[13] ", cause):
         fix = "check the mirror's URL, and put its password in that URL or in ~/.netrc"
     return WorldError(f"the list of packages of {where} cannot be read: {cause[:120]}", field="dependencies", fix=fix)

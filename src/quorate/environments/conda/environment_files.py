@@ -14,12 +14,12 @@ from quorate.environments.conda.requirement import Requirement, parse_requiremen
 from quorate.environments.project_layout import is_conda_list
 from quorate.errors import InvalidField
 from quorate.files.saved_text import read_text
+from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
 
 FILE_BYTES_MAX = 16 * MIB
 REPEATED_CHARACTERS_MAX = 100_000
-CONDA_FORGE = "conda-forge"
 ANACONDA = "defaults"
 _PARTS_OF_ANACONDA = re.compile(r"defaults?|anaconda|main|free|r|msys2|pro")
 _NO_CHANNELS = ("nodefaults", "pypi")
@@ -157,7 +157,8 @@ def _read_list(path: Path, text: str) -> EnvironmentFile:
             version = f"=={found['version']}"
             checksum = found["checksum"] or ""
             requirement = Requirement(found["name"], version, found["build"], "declared", path.name)
-            is_ours = _short_names([found["channel"]]) == (CONDA_FORGE,) and found["subdir"] in ("linux-64", "noarch")
+            is_ours = _short_names([found["channel"]]) in ((CONDA_FORGE,), (BIOCONDA,))
+            is_ours &= found["subdir"] in ("linux-64", "noarch")
             parsed.append((found["channel"], replace(requirement, checksum=checksum) if is_ours else requirement))
             is_explicit &= is_ours
             continue

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from quorate.environments.conda import system_packages
 from quorate.environments.conda.c_libraries import C_LIBRARIES
-from quorate.environments.conda.environment_files import ANACONDA, CONDA_FORGE, EnvironmentFile
+from quorate.environments.conda.environment_files import ANACONDA, EnvironmentFile
 from quorate.environments.conda.needs import CondaLock, CondaNeeds
 from quorate.environments.conda.project import CondaProject
 from quorate.environments.conda.python_names import conda_name, pypi_name
@@ -33,11 +33,11 @@ from quorate.environments.conda.summary import describe_interpreter, format_day,
 from quorate.environments.stored_json import store_json
 from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.errors import Fix, MissingPackage, Options, UserError
-from quorate.execute.packages.conda import MIRROR_VARIABLE
+from quorate.execute.packages.conda import MIRROR_VARIABLE, locate_channel
 from quorate.files.file_formatting import plural, some
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import VersionNote
-from quorate.model.environment_lock import C_COMPILER
+from quorate.model.environment_lock import BIOCONDA, C_COMPILER, CONDA_FORGE
 
 __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
 
@@ -177,7 +177,9 @@ class _CondaJob:
         environment = self._environment
         times_s = self.question().times_s
         is_foreign = environment is not None and (environment.channels[:1] != (CONDA_FORGE,) or answer.has_other_builds)
-        builds = ", in the builds of conda-forge" if is_foreign else ""
+        of_bioconda = [f"{one.package} {one.version}" for one in lock.packages if one.is_bioconda]
+        channels = "conda-forge and bioconda" if of_bioconda else CONDA_FORGE
+        builds = f", in the builds of {channels}" if is_foreign else ""
         dates = {name: f", as of {format_day(time_s)}" for name, time_s in times_s.items()}
         if environment and self._project.python_source and PYTHON in versions:
             packages = {name: versions[name] for name in answer.for_python}
@@ -195,7 +197,9 @@ class _CondaJob:
         programs |= C_LIBRARIES.intersection(self._needs.programs or ())
         named = [f"gcc {versions[C_COMPILER]}"] if C_COMPILER in versions else []
         if named := [*named, *(f"{name} {versions[name]}" for name in sorted(programs & versions.keys()))]:
-            yield "programs", f"{some(named)}, from conda-forge"
+            yield "programs", f"{some(named)}, from {channels}"
+        if of_bioconda:
+            yield BIOCONDA, some(of_bioconda)
 
     def undated_packages(self, answer: Answer) -> list[Requirement]:
         """Return the packages that the job names and whose version neither a pin nor a date has decided."""
@@ -355,5 +359,8 @@ def _key_of(question: Question) -> str:
         replace(one, source=one.source if one.version else "", if_missing=one.if_missing and "reported")
         for one in question.requirements
     )
-    known = (FORMAT, os.environ.get(MIRROR_VARIABLE, ""), replace(question, requirements=requirements))
+    mirrors = os.environ.get(MIRROR_VARIABLE, "")
+    if isinstance(question.channels, NamedChannels) and BIOCONDA in question.channels.order:
+        mirrors += f" {locate_channel(BIOCONDA)}"
+    known = (FORMAT, mirrors, replace(question, requirements=requirements))
     return hashlib.sha256(msgspec.json.encode(known, order="deterministic")).hexdigest()

@@ -29,7 +29,7 @@ _RCPP_1_0_7_S = 1_625_700_000
 LIBRARY_BYTES_MAX = 64 * MIB
 _LOADABLE = {"libgfortran >=3.0": "libgfortran 3.*", "icu": "icu 58.*"}
 """Old files ask for any version of these libraries, but can load only the one of their time."""
-_DAMAGE = (OSError, EOFError, ValueError, tarfile.TarError, zipfile.BadZipFile)
+DAMAGE = (OSError, EOFError, ValueError, tarfile.TarError, zipfile.BadZipFile)
 
 
 class RBounds:
@@ -126,6 +126,6 @@ async def _read_file(search: Search, build: Build, pattern: str, bytes_max: int)
         if not fault.is_missing:
             raise
         return b""
-    with suppress(QuorateError, *_DAMAGE):
+    with suppress(QuorateError, *DAMAGE):
         return read_file(os.fspath(path), f"lib/R/library/[^/]+/{pattern}", bytes_max)
     return b""

@@ -29,6 +29,7 @@ class PinnedVersions:
     ) -> None:
         self._buildable = buildable
         self._search = search
+        self._title = search.channel.title
         self._requirements = {one.name: one for one in requirements}
         self._nearest = nearest
 
@@ -40,7 +41,7 @@ class PinnedVersions:
         requirements = list(self._requirements.values())
         for one in requirements:
             if one.need == "required" and one.name not in self._buildable and not self.usable_builds(one.name):
-                what = one.if_missing or f"conda-forge has no package {one.name}"
+                what = one.if_missing or f"{self._title} has no package {one.name}"
                 error = UnmetPin if one.version else MissingPackage
                 raise error(what, field=one.source or "dependencies", fix=UNAVAILABLE_FIX)
         if self._search.grant_all([self._exact_wish(one) for one in requirements]):
@@ -116,7 +117,7 @@ class PinnedVersions:
         minors = {build.minor for build in builds}
         fix = Fix("add ", NEAREST, " to accept the nearest available versions, or change the pins")
         if any(build.matches(one.spec if "*" in one.build else one.version_spec) for build in builds):
-            what = f"conda-forge has {one.shown}, but no build of it fits the other packages and a job's machine"
+            what = f"{self._title} has {one.shown}, but no build of it fits the other packages and a job's machine"
         elif one.name == PYTHON and not any(minor in one.version for minor in (*PYTHON_VERSIONS, *minors)):
             what = f"a job cannot run {one.shown}, only {PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
         elif one.name == R_BASE and one.is_exact and _numbers_of(one.version) < _numbers_of(OLDEST_R):
@@ -124,9 +125,9 @@ class PinnedVersions:
         elif builds:
             wanted = f"{one.shown} {one.build}" if "*" in one.build else one.shown
             nearest = ", ".join(map(one.format_version, nearest_versions(one, builds)[:3]))
-            what = f"conda-forge has no {wanted}{target}; it has {nearest}"
+            what = f"{self._title} has no {wanted}{target}; it has {nearest}"
         else:
-            what = f"conda-forge has no version of {one.title}{target}"
+            what = f"{self._title} has no version of {one.title}{target}"
             if one.need != "required" and not others:
                 fix = Fix("add ", NEAREST, " to run without it, or remove it from the file")
         if others:

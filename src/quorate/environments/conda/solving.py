@@ -7,9 +7,8 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from quorate.environments.conda.channel import Build, CondaForge, is_valid_spec
-from quorate.environments.conda.channel_choice import open_channels
+from quorate.environments.conda.channel_choice import open_channels, require_installable
 from quorate.environments.conda.dated_versions import DatedVersions, bound_by_pins, list_too_late, release_times
-from quorate.environments.conda.environment_files import CONDA_FORGE
 from quorate.environments.conda.omitted_bounds import RBounds, add_linked_libraries
 from quorate.environments.conda.pinned_versions import PinnedVersions
 from quorate.environments.conda.question import Answer, ChangedPin, NamedChannels, Question, UnusableChannel
@@ -20,7 +19,7 @@ from quorate.environments.conda.system_packages import is_compiler, is_system_pa
 from quorate.environments.version_options import UnmetPin
 from quorate.errors import InvalidField, MissingPackage
 from quorate.files.file_formatting import some
-from quorate.model.environment_lock import C_COMPILER
+from quorate.model.environment_lock import C_COMPILER, CONDA_FORGE
 from quorate.model.source_lock import is_r_package
 
 _WITH_PYTHON_BINDINGS = ("glib", "glib-tools", "nlopt", "util-linux")
@@ -60,7 +59,9 @@ def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
     if not isinstance(named, NamedChannels):
         return _solve_with(CondaForge(note), question)
     try:
-        return _solve_with(open_channels(named, note), question)
+        answer = _solve_with(open_channels(named, note), question)
+        require_installable((*answer.packages, *answer.tools), named.source)
+        return answer
     except UnusableChannel:
         if not question.nearest:
             raise
@@ -210,7 +211,7 @@ class _Solver:
         found = [[build for build in self._channel.builds_of(one.name) if build.matches(one.spec)] for one in listed]
         for one, builds in zip(listed, found, strict=True):
             if builds and one.checksum and not self._channel.has_file(one.spec, one.checksum):
-                what = f"the hash of {one.shown} is not that of the file on conda-forge"
+                what = f"the hash of {one.shown} is not that of the file on {self._channel.title}"
                 raise UnmetPin(what, field=one.source, fix="write the list again with `conda list --explicit`")
         if self._question.is_explicit and all(found):
             yield from (builds[-1] for builds in found)

@@ -1,4 +1,4 @@
-"""Downloads packages of conda-forge, and other files of mirrors.
+"""Downloads packages of conda-forge and bioconda, and other files of mirrors.
 
 rattler tries first, because it knows the channel's address and conda's logins, and shares its connections. It neither
 resumes nor reads Retry-After, so `transfers` takes over after a failure that may pass.
@@ -14,12 +14,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 from quorate.errors import DISK_FULL_CODES, WorldError
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE, CondaPackage
 
 if TYPE_CHECKING:
     from rattler import Client
 
 MIRROR_VARIABLE = "QUORATE_CONDA_MIRROR"
+BIOCONDA_VARIABLE = "QUORATE_BIOCONDA_MIRROR"
+MIRROR_VARIABLES = {CONDA_FORGE: MIRROR_VARIABLE, BIOCONDA: BIOCONDA_VARIABLE}
+BIOCONDA_IS_OFF = "bioconda is turned off on this machine"
+BIOCONDA_FIX = f"set {BIOCONDA_VARIABLE} to the address of bioconda or of a mirror"
 _CUT_OFF = "the download was cut off"
 _BROKEN_BODY = "error decoding response body"
 _MAY_PASS = re.compile(rf"^Request failed|error sending request|{_BROKEN_BODY}|\((408|429|5\d\d) ")
@@ -43,11 +47,26 @@ def _make_client() -> Client:
     return Client.default_client(max_retries=1)
 
 
+def locate_channel(name: str) -> str:
+    """Return the channel's mirror, or else its name. Return nothing if this machine may not contact the channel.
+
+    A machine that takes conda-forge from a mirror does not turn to a public server for bioconda.
+    """
+    mirror = os.environ.get(MIRROR_VARIABLES[name], "")
+    if name == BIOCONDA and (mirror == "off" or (not mirror and os.environ.get(MIRROR_VARIABLE))):
+        return ""
+    return mirror or name
+
+
 async def download(package: CondaPackage, folder: Path) -> str:
     """Puts the file into `folder`. Returns why that failed, or nothing. A full disk is an OSError."""
     from rattler import Channel
 
-    channel = os.environ.get(MIRROR_VARIABLE) or Channel("conda-forge").base_url
+    channel = locate_channel(package.channel)
+    if not channel:
+        return f"{BIOCONDA_IS_OFF} ({BIOCONDA_VARIABLE})"
+    if channel == package.channel:
+        channel = Channel(channel).base_url
     address = f"{channel.rstrip('/')}/{package.subdir}/{package.file_name}"
     fault = await download_address(address, folder / package.file_name, package.size_bytes)
     for code in DISK_FULL_CODES:

@@ -66,7 +66,7 @@ class PackageFiles:
     def is_confirmed(self, package: PinnedPackage) -> bool:
         """Whether this machine's index or channel has served this content under this name."""
         try:
-            return self.path(package.sha256).with_name(PUBLIC).read_text() == package.file_name
+            return self.path(package.sha256).with_name(PUBLIC).read_text() == _name_with_channel(package)
         except OSError:
             return False
 
@@ -78,7 +78,7 @@ class PackageFiles:
             if fault := await self._download(package, held, is_repeat=True):
                 return fault
             with self.cache.typed_faults():
-                self.path(package.sha256).with_name(PUBLIC).write_text(package.file_name)
+                self.path(package.sha256).with_name(PUBLIC).write_text(_name_with_channel(package))
         return ""
 
     async def add(self, package: PinnedFile, source: Path, *, is_public: bool = False) -> None:
@@ -160,7 +160,7 @@ class PackageFiles:
         async def fill(draft: Path) -> CacheRecord:
             source.rename(draft / CONTENT).chmod(0o644)
             if is_public or self._is_permanent:
-                (draft / PUBLIC).write_text(package.file_name)
+                (draft / PUBLIC).write_text(_name_with_channel(package))
             return CacheRecord((draft / CONTENT).stat().st_size, is_permanent=self._is_permanent)
 
         is_right = await in_thread(lambda: _has_hash(source, package.sha256))
@@ -175,7 +175,7 @@ class PackageFiles:
         message = f"{package.file_name} was not fetched: {why}"
         fix = "try again, lock the packages again, or have the operator check `pip config list`"
         if isinstance(package, CondaPackage):
-            mirror = f"set {conda.MIRROR_VARIABLE} to a mirror of conda-forge"
+            mirror = f"set {conda.MIRROR_VARIABLES[package.channel]} to a mirror of {package.channel}"
             fix = f"try again, lock the packages again, or {mirror}"
             if self._is_permanent:
                 fix = f"try again, {mirror}, or run `quorate runtime add native --from FOLDER`"
@@ -209,6 +209,13 @@ def check_file(package: PinnedFile, path: Path) -> None:
     if found != package.sha256:
         message = f"{path} is altered: its SHA-256 begins with {found.hex()[:16]}"
         raise InvalidField(message, field="from", limit=package.sha256.hex()[:16], fix=fix)
+
+
+def _name_with_channel(package: PinnedFile) -> str:
+    """Return the name under which a file is confirmed, so that one of bioconda cannot pass for conda-forge's."""
+    if isinstance(package, CondaPackage) and package.is_bioconda:
+        return f"{package.channel}::{package.file_name}"
+    return package.file_name
 
 
 def _has_hash(path: Path, sha256: bytes) -> bool:

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from tests.support.bundle_specimens import with_remarks
 
-from quorate.bundle.format import InputFile, NativeRuntime, WheelFile, decode_recipe, sha256_of
+from quorate.bundle.format import CondaFile, InputFile, NativeRuntime, WheelFile, decode_recipe, sha256_of
 from quorate.errors import PolicyRefused
 from quorate.products.requests.client import admission
 
@@ -44,8 +44,15 @@ def test_only_well_known_wheels_and_their_needs_are_accepted(monkeypatch, tmp_pa
     ],
 )
 def test_a_request_brings_no_packages_and_no_downloads(path, wheels, words):
-    recipe = SimpleNamespace(inputs=[InputFile(path, "0" * 64, 1)], carried_wheels=wheels, builds=())
+    recipe = SimpleNamespace(inputs=[InputFile(path, "0" * 64, 1)], carried_wheels=wheels, builds=(), runtime=None)
     with pytest.raises(PolicyRefused, match=words):
+        admission.require_only_mocks(recipe, SimpleNamespace(tables=()))
+
+
+def test_a_request_has_no_package_of_bioconda():
+    runtime = NativeRuntime("", (CondaFile("noarch", "aligner-1-0.conda", "0" * 64, 1, is_bioconda=True),), (), None)
+    recipe = SimpleNamespace(inputs=[], carried_wheels=(), builds=(), runtime=runtime)
+    with pytest.raises(PolicyRefused, match="cannot have packages of bioconda"):
         admission.require_only_mocks(recipe, SimpleNamespace(tables=()))
 
 

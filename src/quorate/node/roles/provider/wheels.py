@@ -16,14 +16,15 @@ from functools import partial
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from quorate.errors import InvalidField, QuorateError
+from quorate.errors import InvalidField, PolicyRefused, QuorateError
 from quorate.execute.engine import Module
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.program import NO_PACKAGES, lock_of
 from quorate.execute.packages.cache import in_thread
+from quorate.execute.packages.conda import BIOCONDA_IS_OFF, locate_channel
 from quorate.execute.packages.file_store import PinnedPackage
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.environment_lock import BIOCONDA, EnvironmentLock
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.wheel_lock import is_wheel
 from quorate.node.node import Node
@@ -96,6 +97,8 @@ class MemberWheels:
         held = AsyncExitStack()
         try:
             self._waiting[key] = lock = lock_of(modules[0].code)
+            if lock.has_bioconda and not locate_channel(BIOCONDA):  # the cache or a peer could supply the files
+                raise PolicyRefused(BIOCONDA_IS_OFF)
             async with self._turns.setdefault((modules[0].digest, source), asyncio.Lock()):
                 for sent in filter(is_wheel, (module.code for module in modules[1:])):
                     await self._keep(sent, lock)

@@ -69,6 +69,10 @@ def require_only_mocks(recipe: Recipe, description: Description) -> None:
         said = f"a request cannot have packages that are built from source, but this one has {some(built)}"
         fix = "take them from conda-forge, if necessary with --nearest-versions, or put their code in the project"
         raise PolicyRefused(said, field="request", fix=fix)
+    # An owner is told that all conda packages come from conda-forge, and is not asked about them.
+    if isinstance(recipe.runtime, NativeRuntime) and any(one.is_bioconda for one in recipe.runtime.conda):
+        fix = "take the packages from conda-forge or from the index"
+        raise PolicyRefused("a request cannot have packages of bioconda", field="request", fix=fix)
     if serialized := sorted(filter(is_serialized, inputs)):
         said = printable(f"a request cannot have {some(serialized)}, because loading such a file can run unseen code")
         raise PolicyRefused(said, field="request", fix="send the data as CSV or JSON")
