@@ -269,7 +269,7 @@ def test_an_export_of_conda_forge_keeps_its_system_libraries_too(project):
         ("r-inhouse", ["conda-forge", "lab"], "from which conda would take r-inhouse"),
     ],
 )
-def test_refuses_another_channel_from_which_conda_may_take_a_package(project, spec, channels, cause):
+def test_refuses_another_channel_by_name(project, spec, channels, cause):
     project.declare("python", spec, channels=channels)
     project.write("requirements.txt", "pandas")
     with pytest.raises(UnmetPin, match=f"a job cannot use the channel lab, {cause}.*use the list for pip"):
