@@ -7,10 +7,11 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from msgspec.structs import replace
 
 from quorate.environments.conda.channel import Build, CondaForge, is_valid_spec
+from quorate.environments.conda.channel_choice import open_channels, require_installable
 from quorate.environments.conda.dated_versions import DatedVersions, bound_by_pins, list_too_late, release_times
 from quorate.environments.conda.omitted_bounds import RBounds, add_linked_libraries
 from quorate.environments.conda.pinned_versions import PinnedVersions
-from quorate.environments.conda.question import Answer, ChangedPin, Question
+from quorate.environments.conda.question import Answer, ChangedPin, NamedChannels, Question, UnusableChannel
 from quorate.environments.conda.requirement import PYTHON, R_BASE, Requirement
 from quorate.environments.conda.search import Search, Wish
 from quorate.environments.conda.summary import format_day
@@ -18,7 +19,7 @@ from quorate.environments.conda.system_packages import is_compiler, is_system_pa
 from quorate.environments.version_options import UnmetPin
 from quorate.errors import InvalidField, MissingPackage
 from quorate.files.file_formatting import some
-from quorate.model.environment_lock import C_COMPILER
+from quorate.model.environment_lock import C_COMPILER, CONDA_FORGE
 from quorate.model.source_lock import is_r_package
 
 _WITH_PYTHON_BINDINGS = ("glib", "glib-tools", "nlopt", "util-linux")
@@ -54,7 +55,24 @@ def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
             raise InvalidField(
                 f"the conda requirement {one.spec[:80]!r} does not name a version", field=one.source, fix=fix
             )
-    channel = CondaForge(note)
+    named = question.channels
+    if not isinstance(named, NamedChannels):
+        return _solve_with(CondaForge(note), question)
+    try:
+        answer = _solve_with(open_channels(named, note), question)
+        require_installable((*answer.packages, *answer.tools), named.source)
+        return answer
+    except UnusableChannel:
+        if not question.nearest:
+            raise
+    answer = _solve_with(CondaForge(note), question)
+    others = some([name[:40] for name in named.order if name != CONDA_FORGE])
+    said = f"{named.source}: with --nearest-versions, conda-forge replaces the channel {others}"
+    return replace(answer, warnings=(said, *answer.warnings))
+
+
+def _solve_with(channel: CondaForge, question: Question) -> Answer:
+    python = question.python_if_brought
     channel.load(one.name for one in question.requirements)
     solver = _Solver(channel, question)
     builds = solver.solve()
@@ -181,7 +199,7 @@ class _Solver:
         If an export lists both conda-forge and Anaconda's channels, only this shows whose builds it had.
         """
         pins = (one for one in self._requirements if is_system_package(one.name) and one.need == "declared")
-        return not all(any(build.matches(one.spec) for build in self._channel.builds_of(one.name)) for one in pins)
+        return not all(map(self._channel.has_build, pins))
 
     def _listed_files(self) -> Iterator[Build]:
         """Check the listed hashes, and yield the builds of an explicit list if the channel has them all.
@@ -193,7 +211,7 @@ class _Solver:
         found = [[build for build in self._channel.builds_of(one.name) if build.matches(one.spec)] for one in listed]
         for one, builds in zip(listed, found, strict=True):
             if builds and one.checksum and not self._channel.has_file(one.spec, one.checksum):
-                what = f"the hash of {one.shown} is not that of the file on conda-forge"
+                what = f"the hash of {one.shown} is not that of the file on {self._channel.title}"
                 raise UnmetPin(what, field=one.source, fix="write the list again with `conda list --explicit`")
         if self._question.is_explicit and all(found):
             yield from (builds[-1] for builds in found)
