@@ -237,3 +237,10 @@ def test_old_results_stay_hidden_once_their_data_is_withheld_and_the_directory_i
     with contextlib.chdir("../other"):
         author.run("run --save a.py")
     assert author.run().out == "3\n"
+
+
+def test_a_rerun_from_the_project_does_not_miss_the_files_of_quorate(author):
+    write({"a.py": "import os; print(sorted(os.listdir()))"})
+    author.run("run --save a.py")
+    author.run("publish ../a.zip")
+    assert "same " in author.run("rerun ../a.zip --from .").out

@@ -37,6 +37,7 @@ from quorate.execute.native.package_builds import BuildNote
 from quorate.execute.sandbox.backend import MACHINE, TRACER, VARIABLE, choose_own_backend
 from quorate.files.file_formatting import file_size, plural, printable, some
 from quorate.files.job_paths import name_of
+from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.model.step_array import ARRAY_FILE, StepArray
 from quorate.model.trap import RunStatus
@@ -494,6 +495,7 @@ def _check_checkout(
     if not (given.checkout and result.ok):
         return None
     results = [given.checkout.folder / name_of(file.path) for file in published.outcome.files]
+    results += [given.checkout.folder / name for name in (SAVED_COMMAND_FILE, LOCK_FILE)]  # no step sees these
     own = (published.path, locate_large_folder(published.path), *results, *filter(None, [options.report]))
     unseen = check_new_files(given.checkout, given.run, result, [Path(os.path.realpath(path)) for path in own])
     if unseen:
