@@ -24,6 +24,7 @@ from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import JobTree, list_outputs, list_recorded, with_tree
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
+from quorate.guest.starter.matplotlib_files import MATPLOTLIB_CONFIG
 from quorate.model.large_files import LargeFile, LocalFile
 from quorate.model.trap import RunStatus
 from quorate.publishing.project_record import hash_file
@@ -102,6 +103,8 @@ def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> I
     heads = {path: content if isinstance(content := tree.files[path], bytes) else b"" for path in states}
     code = {path: states[path] for path in step.result.read if is_code(path, heads[path])}
     originals = (path for path in states if path in published and tree.files[path] == run.view.tree.files.get(path))
+    # Each face of a font would cost a whole run, and would take the place of a data file among the single probes.
+    originals = (path for path in originals if not path.startswith(f"{MATPLOTLIB_CONFIG}/"))
     unnamed = sorted(set(originals) - run.view.named, key=lambda path: (-tree.times_ns.get(path, 0), path))
     suspects = [path for path in unnamed if not is_code(path, heads[path])]
     # make is told to build every target, so it generates its code again in any case.

@@ -63,6 +63,7 @@ from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, MIB, Millis
 from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.author_results import tell_differences
+from quorate.publishing.figure_files import offer_figure_files
 from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.project_lock import open_project_record
@@ -190,6 +191,8 @@ class Project:
         if is_ok and len(run.steps) < len(StepChain(run.task).groups):
             self._accepts_lack = True
             raise RunAgain(self._used, reason="the later steps run without what was missing")
+        if offer_figure_files(run, self.record, self.runner.progress, self.runner.ask):
+            raise RunAgain(self._used, reason="the steps run again with your files for matplotlib")
         self._explain_failure(run)
         review_old_results(self.record, run, self.runner.out, self.runner.progress)
         self._check_array(run)

@@ -38,7 +38,7 @@ TEXTS_MAX = 40_000
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
 _DATABASE = b"SQLite format 3\0"
-_ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|\.Rprofile|\.Renviron[^/]*)$)")
+_ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|matplotlib-config|\.Rprofile|\.Renviron[^/]*)$)")
 """Python, matplotlib and R look for these by themselves."""
 _IN_EVERY_PYTHON = ("pip", "pkg_resources", "setuptools")
 """Old libraries import these without saying so."""

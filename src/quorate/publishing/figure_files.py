@@ -1,0 +1,121 @@
+"""Offers to copy the author's settings, styles and fonts for matplotlib into the project, where every job finds them.
+
+A copy serves clones, hosts and bundles alike. The starter's module `matplotlib_files` records what a run has asked for.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Collection, Iterator
+from pathlib import Path
+
+from quorate.errors import InvalidField, Options
+from quorate.execute.native.step_chain import list_recorded
+from quorate.files.file_formatting import printable
+from quorate.files.user_notes import ImportantNote
+from quorate.guest.starter.matplotlib_files import MATPLOTLIB_CONFIG
+from quorate.publishing.progress import Progress
+from quorate.publishing.project_record import ProjectRecord
+from quorate.publishing.project_results import ProjectRun
+
+FONT_LIST_S = 20
+_SETTING = re.compile(rb"(?m)^[ \t]*(?!backend\b)\w")
+_DECLINED = "declined figure files"
+
+
+def offer_figure_files(
+    run: ProjectRun, record: ProjectRecord, progress: Progress, ask: Callable[[str], bool] | None = None
+) -> bool:
+    """Copy what the run has lacked and return True if the author agrees. Otherwise, say what was replaced."""
+    settings = dict(_find_settings(run))
+    for path, source in settings.items():
+        if isinstance(copy := run.view.tree.files.get(path), bytes) and copy != source.read_bytes():
+            said = f"the steps use {path}, which differs from your {source}; copy yours there to use it"
+            progress("note", ImportantNote(printable(said)))
+    lacked = {path: source for path, source in settings.items() if path not in run.view.tree.files}
+    names = [f"your {source}" for source in lacked.values()]
+    fonts = _find_fonts(run, progress)
+    for family, faces in fonts.items():
+        names.append(f"the font {family}")
+        lacked |= faces
+    if not lacked:
+        return False
+    said = printable(f"matplotlib ran with its defaults in place of {', '.join(names)}")
+    licence = " (a font's licence may forbid publishing it)" if fonts else ""
+    declined = record.load(_DECLINED, set[str]) or set()
+    if ask and not declined.issuperset(lacked) and not any(map(os.path.lexists, lacked)):
+        if ask(f"{said}. Copy that into {MATPLOTLIB_CONFIG}/, which bundles publish{licence}?"):
+            _copy_files(lacked)
+            return True
+        record.store(_DECLINED, declined.union(lacked))
+    options = Options(files=[f"{path}={source}" for path, source in lacked.items()]).for_command_line()
+    progress("note", ImportantNote(f"{said}; to include that{licence}, add {options}"))
+    return False
+
+
+def _list_requests(run: ProjectRun, kind: str) -> list[str]:
+    return sorted({text for step in run.steps for text in list_recorded(step.result.done, kind)})
+
+
+def _find_settings(run: ProjectRun) -> Iterator[tuple[str, Path]]:
+    """Yield the path in the project and the place of each file of settings that matplotlib would have used here."""
+    folder = Path(os.path.expanduser("~/.matplotlib"))
+    if sys.platform.startswith(("linux", "freebsd")):
+        folder = Path(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "matplotlib")
+    folder = Path(os.environ.get("MPLCONFIGDIR") or folder)
+    named = os.environ.get("MATPLOTLIBRC", "")
+    places = (Path(named), Path(named, "matplotlibrc")) if named else ()
+    source = next(filter(os.path.isfile, (*places, folder / "matplotlibrc")), None)
+    with contextlib.suppress(OSError):
+        if source and _list_requests(run, "matplotlibrc") and _SETTING.search(source.read_bytes()):
+            yield f"{MATPLOTLIB_CONFIG}/matplotlibrc", source
+        used = _list_requests(run, "styles")
+        for style in sorted(folder.glob("stylelib/*.mplstyle")) if used else ():
+            if style.stem in used and os.access(style, os.R_OK):
+                yield f"{MATPLOTLIB_CONFIG}/stylelib/{style.name}", style
+
+
+def _find_fonts(run: ProjectRun, progress: Progress) -> dict[str, dict[str, Path]]:
+    """Return the families that the run has lacked and this machine has, with the files of their faces."""
+    requests = [text.split("\n") for text in _list_requests(run, "fonts")]
+    if not requests:
+        return {}
+    try:
+        installed = _list_installed({name for names in requests for name in names})
+    except (OSError, subprocess.SubprocessError):
+        said = printable(f"matplotlib replaced the font {requests[0][0]}, and fc-list could not look for it here")
+        progress("note", ImportantNote(f"{said}; if you have it, copy it into {MATPLOTLIB_CONFIG}/fonts/"))
+        return {}
+    # If the job had a family's files, then matplotlib knows them by another name, also on this machine.
+    new = {family.lower(): family for family, faces in installed.items() if faces.keys() - run.view.tree.files.keys()}
+    best = (next((new[name] for name in names if name in new), "") for names in requests)
+    return {family: installed[family] for family in best if family}
+
+
+def _list_installed(names: Collection[str]) -> dict[str, dict[str, Path]]:
+    """Return the installed families with these lower-case names. Unlike fc-match, fc-list never gives a substitute."""
+    command = ("fc-list", "--format", "%{file}\t%{family}\n")
+    listing = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=FONT_LIST_S, check=True)
+    installed: dict[str, dict[str, Path]] = {}
+    for line in sorted(os.fsdecode(listing.stdout).splitlines()):
+        file, _, families = line.partition("\t")
+        for family in families.split(","):
+            if family.lower() in names and file.lower().endswith((".ttf", ".otf", ".ttc")):
+                installed.setdefault(family, {})[f"{MATPLOTLIB_CONFIG}/fonts/{os.path.basename(file)}"] = Path(file)
+    return installed
+
+
+def _copy_files(files: dict[str, Path]) -> None:
+    for path, source in files.items():
+        fix = f"make {MATPLOTLIB_CONFIG} an ordinary directory in which you can write, or answer no"
+        if not Path(os.path.realpath(path)).is_relative_to(Path.cwd()):  # a repository may have brought a link along
+            raise InvalidField(printable(f"{path} leads out of the project"), fix=fix)
+        try:
+            Path(path).parent.mkdir(parents=True, exist_ok=True)
+            Path(path).write_bytes(source.read_bytes())
+        except OSError as error:
+            raise InvalidField(printable(f"{source} was not copied to {path}: {error.strerror}"), fix=fix) from None
