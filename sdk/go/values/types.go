@@ -1065,12 +1065,14 @@ type Commit struct {
 
 func (Commit) ValueNoun() string { return "commit" }
 
-// One file of a conda package. A job names no channel and no address: each provider asks its own sources.
+// One file of a conda package. It is of conda-forge, unless it `is_bioconda`. A job names no address: each machine
+// asks its own source for that channel.
 type CondaPackage struct {
-	Subdir    string `json:"subdir"`
-	FileName  string `json:"file_name"`
-	Sha256    Digest `json:"sha256"`
-	SizeBytes int64  `json:"size_bytes"`
+	Subdir     string `json:"subdir"`
+	FileName   string `json:"file_name"`
+	Sha256     Digest `json:"sha256"`
+	SizeBytes  int64  `json:"size_bytes"`
+	IsBioconda bool   `json:"is_bioconda"`
 }
 
 // The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows` is

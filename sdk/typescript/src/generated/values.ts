@@ -1172,13 +1172,15 @@ export interface Commit {
 }
 
 /**
- * One file of a conda package. A job names no channel and no address: each provider asks its own sources.
+ * One file of a conda package. It is of conda-forge, unless it `is_bioconda`. A job names no address: each machine
+ * asks its own source for that channel.
  */
 export interface CondaPackage {
   readonly subdir: "linux-64" | "noarch";
   readonly file_name: string;
   readonly sha256: Uint8Array;
   readonly size_bytes: bigint;
+  readonly is_bioconda?: boolean;
 }
 
 /**
