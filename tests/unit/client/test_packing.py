@@ -114,5 +114,5 @@ def test_what_cannot_be_served_is_refused_by_name(path: str, options: PackOption
 
 def test_an_unknown_module_of_an_app_belongs_in_its_requirements() -> None:
     write({"unknown.py": "import unheard_of as app\napp = 1"})
-    with pytest.raises(UserError, match=r"unheard_of.*list it in requirements\.txt$"):
+    with pytest.raises(UserError, match=r"unheard_of.*list its package in requirements\.txt"):
         packed("unknown.py", edition=None)
