@@ -17,7 +17,7 @@ from quorate.environments.conda.search import Search, Wish
 from quorate.environments.conda.summary import format_day
 from quorate.environments.conda.system_packages import is_compiler, is_system_package, without_system_packages
 from quorate.environments.version_options import UnmetPin
-from quorate.errors import InvalidField, MissingPackage
+from quorate.errors import InvalidField, MissingPackage, WorldError
 from quorate.files.file_formatting import some
 from quorate.model.environment_lock import C_COMPILER, CONDA_FORGE
 from quorate.model.source_lock import is_r_package
@@ -62,7 +62,7 @@ def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
         answer = _solve_with(open_channels(named, note), question)
         require_installable((*answer.packages, *answer.tools), named.source)
         return answer
-    except UnusableChannel:
+    except (UnusableChannel, WorldError):  # earlier releases ran such a command without asking bioconda
         if not question.nearest:
             raise
     answer = _solve_with(CondaForge(note), question)

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import json
+import shutil
 import threading
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
@@ -18,6 +19,7 @@ from quorate.environments.conda.locking import lock_conda
 from quorate.environments.conda.needs import CondaNeeds
 from quorate.environments.conda.project import read_conda_project
 from quorate.environments.version_options import UnmetPin, VersionOptions
+from quorate.errors import WorldError
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import require_edition
 from quorate.execute.packages.conda import BIOCONDA_VARIABLE, MIRROR_VARIABLE
@@ -153,6 +155,13 @@ def test_a_package_that_a_job_cannot_install_as_conda_does_stops_it(channels, sp
     lock = channels.lock(spec, nearest=True)
     assert list_origins(lock) == {}
     assert any("conda-forge replaces the channel bioconda" in line for line in lock.warnings)
+
+
+def test_with_nearest_versions_conda_forge_replaces_a_bioconda_that_does_not_answer(channels):
+    shutil.rmtree(channels.folder / "bio")
+    with pytest.raises(WorldError):
+        channels.lock("aligner")
+    assert any("replaces the channel bioconda" in line for line in channels.lock("aligner", nearest=True).warnings)
 
 
 @pytest.mark.parametrize("setting", ["off", ""])
