@@ -33,7 +33,12 @@ HEADLINES = ("first_rerun", "bundles", "native", "run_prompt", "whole_path", "du
 ANALYSIS_PREFIXES = ("bundles", "clusters", "compilers", "first_", "leak", "numba_", "project_", "sandboxes", "verify_")
 PRODUCT_PREFIXES = ("contract_", "models", "proof_", "service_", "shares", "static_sites", "table_")
 SCALE_PREFIXES = ("scale", "tournament")
-PAGES = {"ANALYSES.md": ANALYSIS_PREFIXES, "PRODUCTS.md": PRODUCT_PREFIXES, "SCALE.md": SCALE_PREFIXES, "RESULTS.md": ("",)}
+PAGES = {
+    "ANALYSES.md": ANALYSIS_PREFIXES,
+    "PRODUCTS.md": PRODUCT_PREFIXES,
+    "SCALE.md": SCALE_PREFIXES,
+    "RESULTS.md": ("",),
+}
 """A benchmark is written to the first page that has a prefix of its name."""
 README_TABLE = re.compile(r"(?<=<!-- figures: written by make bench -->\n).*?(?=<!-- end of figures -->)", re.DOTALL)
 INTRODUCTION = """# Results
