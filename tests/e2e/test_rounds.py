@@ -205,15 +205,15 @@ def test_an_unassigned_voter_counts_for_nothing(
     set_ways("unassigned_voter")
     voted = network.home / ROGUE / rogue_provider.VOTED
     slow = guests.spin(600_000_000).replication(3).build()
-    for _ in range(20):
+    for _ in range(DRAWS_MAX):
         view = ended(client, slow)
         votes = voted.read_text().split() if voted.exists() else []
         book = network.book()
-        if book.agreement_of(view.job).hex() in votes:
+        # A rogue that is drawn votes too, if it overhears the job before its own assignment arrives.
+        if book.agreement_of(view.job).hex() in votes and ROGUE not in network.drawn(view):
             break
     else:
-        raise AssertionError(f"it voted in none of these jobs: {votes}")
-    assert ROGUE not in network.drawn(view)
+        raise AssertionError(f"it voted in no job for which it was not drawn: {votes}")
     assert view.state == "completed"
     assert network.ids[ROGUE] not in book.paid(view.job)
     assert {network.name_of(node) for node in book.paid(view.job, "price")} == set(network.drawn(view))
@@ -277,9 +277,10 @@ def test_those_who_stall_are_waited_for_no_longer_than_said(
         assert (view.state, view.round) == ("completed", 1)
         assert any(note.text.endswith(f"lost its place: {why}") for note in client.status(job).notes)
         assert network.ids[ROGUE] not in network.book().paid(job)
-    assert client.status(impatient).error == "VerifyTimeout"
+    # Wait first: once the ledger has paid its forced round, the job asks for the result again, and has no error meanwhile.
     with pytest.raises(VerifyTimeout):
         client.wait(impatient, 30)
+    assert client.status(impatient).error == "VerifyTimeout"
 
 
 @pytest.mark.spoils
