@@ -277,7 +277,7 @@ def test_those_who_stall_are_waited_for_no_longer_than_said(
         assert (view.state, view.round) == ("completed", 1)
         assert any(note.text.endswith(f"lost its place: {why}") for note in client.status(job).notes)
         assert network.ids[ROGUE] not in network.book().paid(job)
-    # Wait first: once the ledger has paid its forced round, the job asks for the result again, and has no error meanwhile.
+    # Wait first: the job has no error while it asks again for a result that the ledger has paid for.
     with pytest.raises(VerifyTimeout):
         client.wait(impatient, 30)
     assert client.status(impatient).error == "VerifyTimeout"

@@ -30,6 +30,7 @@ case "$2" in
 --commit) printf 'always.py\\ndrawn.py\\n' ;;
 --shards) mkdir "$3"; for n in 0 1 2; do echo "shard_$n.py" >"$3/$n"; done ;;
 --changed) ;;
+tests.*) echo "$2" >>scripts.txt ;;
 *) echo "$1" >>scripts.txt ;;
 esac
 """
@@ -138,14 +139,19 @@ def test_a_full_run_takes_every_shard_and_records_the_times(tmp_path: Path) -> N
     assert done.returncode == 0, done.stderr
     shards = [f"test-slow ARGS=shard_{number}.py" for number in range(3)]
     assert (tmp_path / "runs").read_text().splitlines() == ["test bare", *shards]
-    assert (tmp_path / "scripts.txt").read_text() == "scripts/record_durations.py\n"
+    recorders = [
+        "tests.support.execution_record.instrument",
+        "scripts/record_durations.py",
+        "scripts/record_execution.py",
+    ]
+    assert (tmp_path / "scripts.txt").read_text().splitlines() == recorders
 
 
 def test_a_full_run_goes_on_after_a_failed_shard_and_says_how_to_repeat_it(tmp_path: Path) -> None:
     done = ci(tmp_path, (0, GOOD), (0, GOOD), (1, LATE), (1, "no second chance"), (0, GOOD), arguments="--all")
     assert done.returncode == 1
     assert "resume it with: .ci/run --all 1 2\n" in done.stdout.rpartition("== shard 2")[2]
-    assert done.stderr.endswith("run them again with: .ci/run --all 1\n")
+    assert done.stderr.endswith("run them with: .ci/run --all 1\n")
 
 
 def test_a_resumed_run_takes_and_claims_only_its_shards(tmp_path: Path) -> None:
