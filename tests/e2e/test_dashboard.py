@@ -390,6 +390,10 @@ def test_a_drained_node_goes_back_to_a_backup_and_forth_again() -> None:
             old = run(first := os.urandom(200_000))
             own.access.new_token("revoked", ["jobs:read"])
             name, new = own.back_up().name, run(second := os.urandom(200_000))
+            # A paid job comes back from its provider's copy. Only an unpaid one tells the two states apart.
+            too_wide = Job.builder().wasm(ECHO).public_input(b"").replication(9).timeouts(match_ms=500)
+            unpaid = own.submit(too_wide.build())
+            assert own.wait_settled(unpaid, PATIENCE_S).error == "CohortTooLarge"
             own.access.revoke_token("revoked")
             assert "drain" in board.press("/node/backup/restore", name=name)
             own.drain()
@@ -397,11 +401,11 @@ def test_a_drained_node_goes_back_to_a_backup_and_forth_again() -> None:
             answer(folder / "p", "node", "backup", str(folder / "a" / "backups" / "0.zip"))
             assert "another node" in board.press("/node/backup/restore", name="0")
             assert "is restarting" in board.press("/node/backup/restore", name=name)
-            until(lambda: has_only(old), PATIENCE_S)
+            until(lambda: has_only(old, new), PATIENCE_S)
             assert (own.result(old).decrypt(), own.access.tokens()) == (first, [])
             own.drain()
             own.restore(own.backups()[0].name)
-            until(lambda: has_only(old, new), PATIENCE_S)
+            until(lambda: has_only(old, new, unpaid), PATIENCE_S)
             assert own.result(new).decrypt() == second
             own.resume()
             run(b"again")
