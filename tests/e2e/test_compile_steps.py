@@ -72,10 +72,13 @@ def test_compiled_files_beside_withheld_data_need_a_decision(author):
     write(PROJECT | {"settings.py": "FACTOR = int(open('raw.txt').read())", "raw.txt": "73519"})
     steps = "--withhold raw.txt --env NUMBA_CACHE_DIR=compiled compile.py --then analysis.py"
     author.refuse(steps, "add --withhold compiled; to publish, add --disclose compiled")
-    author.publish(f"--withhold compiled {steps}")
-    assert not read_bundle("out/compiled/")
     author.publish(f"--disclose compiled {steps}")
     assert read_bundle("out/compiled/")
+    author.publish(f"--withhold compiled {steps}")
+    assert not read_bundle("out/compiled/")
+    again = author.publish(f"--disclose compiled {steps}")
+    assert not read_bundle("out/compiled/"), "a withheld directory stays so until quorate.toml is edited"
+    assert "\nprivate  compiled/" in again.err
 
 
 def write_stale_program(condition):
