@@ -83,7 +83,7 @@ def test_a_shell_script_records_what_was_not_sent() -> None:
 @pytest.mark.parametrize(
     ("script", "said"),
     [
-        ("absent | cat", "needs the program absent, which the job lacks; fix: add its package"),
+        ("absent | cat", "needs the program absent, which the job lacks; fix: install it in a conda environment"),
         ("env absent; true", "needs the program absent"),
         ("./absent; true", "needs the program ./absent, which the job lacks; fix: send it"),
         ("clang a.c; true", "needs the compiler clang"),
