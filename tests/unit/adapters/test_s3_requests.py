@@ -2,8 +2,11 @@
 
 import asyncio
 import os
+import subprocess
+import sys
 
 import pytest
+from tests.support.buckets import s3_server
 
 from quorate.adapters.copies.s3 import Bucket
 from quorate.errors import InvalidField
@@ -56,3 +59,28 @@ def test_a_temporary_key_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
         extras_of("http://127.0.0.1/some")
     with pytest.raises(InvalidField, match="session token"):
         Bucket("http://127.0.0.1/some", "us-east-1", b"id\nsecret\ntoken", "node")
+
+
+LATE_THREAD = """
+import asyncio, sys, time
+from quorate.adapters.copies.s3 import Bucket
+
+class LateLoop(asyncio.SelectorEventLoop):
+    def call_soon_threadsafe(self, *arguments, **options):
+        super().call_soon_threadsafe(*arguments, **options)
+        time.sleep(0.3)  # as on a busy machine
+
+class SlowExit:
+    def __del__(self, sleep=time.sleep):
+        sleep(1)
+
+sys.slow_exit = SlowExit()
+LateLoop().run_until_complete(Bucket(sys.argv[1], "us-east-1", b"id secret", "node").put(bytes(32), b""))
+sys.exit(7)
+"""
+
+
+def test_a_late_thread_of_the_library_does_not_abort_the_exit():
+    with s3_server() as server:
+        done = subprocess.run([sys.executable, "-c", LATE_THREAD, server.address], capture_output=True, timeout=120)
+    assert (done.returncode, done.stderr) == (7, b"")

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from quorate.errors import InvalidField, MissingExtra, WorldError
 from quorate.model.units import MIB, Digest
+from quorate.sockets.foreign_threads import wait_for_foreign_threads_at_exit
 
 _ADDRESS = re.compile(r"(?:s3:/|(https?://[\w.:\[\]-]+))/(\w[\w.-]*)((?:/\w[\w.-]*)*)/?", re.ASCII)
 _CREDENTIALS = re.compile(rb"([!-~]+)\s+([!-~]+)\s*")
@@ -50,6 +51,7 @@ class Bucket:
             from obstore.store import S3Store
         except ImportError:
             raise MissingExtra("obstore", "s3") from None
+        wait_for_foreign_threads_at_exit()
         endpoint = place[1] or f"https://s3.{region}.amazonaws.com"
         self._address = address if place[1] else f"{address} at {endpoint}"
         with self._errors(), _without_foreign_settings():

@@ -33,6 +33,7 @@ from quorate.execute.packages.retries import StatusError, call_with_retries, fin
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
 from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
+from quorate.sockets.foreign_threads import wait_for_foreign_threads_at_exit
 
 SLOW_S = 1.5
 REQUEST_S = 120
@@ -99,6 +100,7 @@ class CondaForge:
         self._note = note
         self._slow_at: float | None = time.monotonic() + SLOW_S
         self._builds: dict[str, list[Build]] = {}
+        wait_for_foreign_threads_at_exit()
         addresses, client = _connect_to(map(locate_channel, names))
         self._make_gateway = partial(rattler.Gateway, cache_dir=_make_private_cache(), client=client)
         self._gateway = self._make_gateway()

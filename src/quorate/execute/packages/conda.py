@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 from quorate.errors import DISK_FULL_CODES, WorldError
 from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE, CondaPackage
+from quorate.sockets.foreign_threads import wait_for_foreign_threads_at_exit
 
 if TYPE_CHECKING:
     from rattler import Client
@@ -44,6 +45,7 @@ def _make_client() -> Client:
     """A new client loads all certificates and connects again, which takes longer than most downloads."""
     from rattler import Client
 
+    wait_for_foreign_threads_at_exit()
     return Client.default_client(max_retries=1)
 
 
