@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from tests.support import guests
@@ -36,8 +38,20 @@ def public(*inputs: bytes, limits: ResourceLimits = SMALL, **clocks: int) -> Dra
 
 
 def guests_of(network: Network) -> list[int]:
-    """The processes in which guests run now."""
-    return [pid for name in network.providers for pid in network.busy_workers(name)]
+    """The processes in which guests run now. A worker that is still starting is busy too, but is not jailed yet."""
+    jailed = {pid for name in network.providers for pid in network.workers(name) if is_jailed(pid)}
+    return [pid for name in network.providers for pid in network.busy_workers(name) if pid in jailed]
+
+
+def is_jailed(pid: int) -> bool:
+    try:
+        return count_filters(pid) > count_filters(os.getpid())
+    except OSError:
+        return False
+
+
+def count_filters(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/status").read_text().partition("Seccomp_filters:")[2].split()[0])
 
 
 def done(client: Quorate, draft: Draft) -> Result:
