@@ -9,7 +9,6 @@ from tests.support.projects import open_author
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 RELEASES_WITH_LOCKS = list_releases("environment/said.json")
-__test__ = bool(RELEASES_WITH_LOCKS)  # the first is 0.6.0, and CI forbids a test without cases
 
 
 @pytest.mark.parametrize("release", RELEASES_WITH_LOCKS)
