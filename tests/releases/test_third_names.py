@@ -153,5 +153,6 @@ def test_a_job_whose_edition_nobody_offers_names_the_release_that_the_providers_
     program = native_draft(then=["one.py"]).program
     advise = kind_of(program).how_to_offer
     assert "upgrade Quorate on the providers" in advise(program, [first])
-    assert "install your release of Quorate on the providers" in advise(program, [first, second])
+    needed = f"Quorate {NEWEST_EDITION.release} or later" if NEWEST_EDITION.release else "your release of Quorate"
+    assert f"install {needed} on the providers" in advise(program, [first, second])
     assert "install Quorate 0.4.0 or later" in advise(native_program(NO_PACKAGES, edition=EDITIONS[1])[0], [newest])
