@@ -8,10 +8,9 @@ from tests.releases.frozen_homes import unpack
 from tests.support.projects import open_author
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
-RELEASES_WITH_LOCKS = list_releases("environment/said.json")
 
 
-@pytest.mark.parametrize("release", RELEASES_WITH_LOCKS)
+@pytest.mark.parametrize("release", list_releases("environment/said.json"))
 def test_a_clone_gets_the_locked_packages_and_takes_no_result_for_an_input(release, capfd, monkeypatch, tmp_path):
     printed = read_json(release, "environment/said.json")["printed"]
     with open_author(capfd, monkeypatch, tmp_path) as author:
