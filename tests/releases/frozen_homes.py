@@ -10,6 +10,7 @@ import io
 import json
 import os
 import re
+import secrets
 import shlex
 import socket
 import subprocess
@@ -23,6 +24,7 @@ from tests.support.ports import free_ports
 from tests.support.repository import ROOT
 
 TURN_WAIT_S = 900
+MESSAGE_WAIT_S = 240
 
 
 def unpack(archive: Path, folder: Path) -> None:
@@ -97,6 +99,21 @@ class Commands:
         code, answer = self.attempt(home, line)
         assert code == 0, (line, answer)
         return answer
+
+    def send_message(self, home: str, service: str, body: str) -> str:
+        """Sends one message to a service, and returns the body of the response.
+
+        After a restart, every member loads the app for the first message. On a busy machine that takes longer than the
+        gateway waits, so the message is sent again with the same key, as the error advises. Any other error fails.
+        """
+        line = f"service send {service} {body} --header 'Idempotency-Key: {secrets.token_hex(16)}'"
+        deadline = time.monotonic() + MESSAGE_WAIT_S
+        while True:
+            code, answer = self.attempt(home, line)
+            if code == 0:
+                return answer["body"]
+            assert "the message may still take effect" in answer["error"]["detail"], (line, answer)
+            assert time.monotonic() < deadline, (line, answer)
 
 
 @contextlib.contextmanager

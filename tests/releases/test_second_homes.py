@@ -95,7 +95,7 @@ def require_going_on(commands: Commands, name: str, said: dict[str, Any]) -> Non
     (word := home.with_name("word.txt")).write_text("retal")
     assert "later" in succeeds(home, "run", str(REVERSE), "--input", str(word)).stdout
     assert "results   43\n" in succeeds(home, "contract", "call", said["contract"], "add", "--arg", "amount=1").stdout
-    assert commands.ask(name, "service send book third")["body"] == "00000003"
+    assert commands.send_message(name, "book", "third") == "00000003"
     refused = quorate(home, "run", str(REVERSE), "--input", str(word), "--label", "purpose=betting")
     assert (refused.returncode != 0, "no betting" in refused.stderr) == (True, True), refused
 

@@ -218,11 +218,11 @@ class TestLocalNetwork:
         until(lambda: commands.attempt("local", f"status {job}")[1].get("settled"), COMMAND_S, 0.5)
 
     def test_the_service_of_edition_2_has_its_database_and_its_files(self, commands: Commands) -> None:
-        assert commands.ask("local", "service send notes third")["body"] == ">fst first second third"
+        assert commands.send_message("local", "notes", "third") == ">fst first second third"
 
     def test_each_native_service_has_its_database_and_its_files(self, commands: Commands, local: str) -> None:
         for name in list_native_services(local):
-            assert commands.ask("local", f"service send {name} six")["body"] == ">ots one two six"
+            assert commands.send_message("local", name, "six") == ">ots one two six"
 
     def test_the_keyed_cover_pays_for_another_place_and_not_again_for_the_same(self, commands: Commands) -> None:
         folder = commands.folder / "files"
@@ -253,7 +253,7 @@ def test_the_home_that_was_migrated_from_release_0_2_0(sites: Path) -> None:
         require_as_said(commands, said)
         require_valid_receipts(commands, "migrated", said["jobs"])
         assert commands.ask("migrated", "network upgrade")["protocol"] == NEWEST
-        assert commands.ask("migrated", "service send book fourth")["body"] == "00000004"
+        assert commands.send_message("migrated", "book", "fourth") == "00000004"
     assert format_of(sites / "migrated").number == TODAY.number
     assert (sites / "migrated" / "copy-of-0.2.0" / "sequencer" / "store.db").exists()
 
