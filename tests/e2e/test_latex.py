@@ -73,6 +73,46 @@ def test_old_by_products_are_no_inputs_of_a_step_that_cleans_up(author):
     assert sorted(read_bundle("in/")) == ["a.sh", "a.tex"]
 
 
+@pytest.mark.parametrize(
+    ("script", "title", "used"),
+    [
+        ("pdflatex a && pdflatex a && rm a.aux", "Edited", "a.bbl"),
+        ("latexmk -pdf a && rm a.aux a.bbl", "Pneumatica", "refs.bib"),
+    ],
+    ids=["without-bibtex", "with-bibtex"],
+)
+def test_a_step_that_cleans_up_gets_the_old_bibliography_unless_it_makes_a_new_one(author, script, title, used):
+    body = r"\cite{heron} \bibliographystyle{plain}\bibliography{refs}"
+    edited = r"\begin{thebibliography}{1}\bibitem{heron} Edited\end{thebibliography}"
+    write({"a.tex": document(body), "refs.bib": REFERENCES, "a.aux": "", "a.bbl": edited, "a.sh": script})
+    author.publish("a.sh")
+    words = read_words(read_bundle("out/")["a.pdf"])
+    assert (words.startswith("[1]"), title in words) == (True, True)
+    assert sorted(read_bundle("in/")) == sorted(["a.sh", "a.tex", used])
+
+
+def test_a_figure_that_a_step_draws_is_not_offered_as_a_file_of_the_authors_tex(author, monkeypatch):
+    monkeypatch.setenv("TEXINPUTS", ".//:")
+    monkeypatch.setattr(confirmation, "asker", lambda **_: lambda question: True)
+    preamble = r"\documentclass{article}\usepackage{graphicx}\graphicspath{{figures/}}"
+    write({"a.tex": document(r"\includegraphics{plot}", preamble), "plot.tex": document("Eggs")})
+    write({"draw.sh": "pdflatex -output-directory=figures plot", "figures/plot.pdf": ""})
+    author.run('run --save draw.sh --then "pdflatex a"')
+    assert not Path("tex-inputs").exists()
+
+
+def test_a_script_that_starts_latexmk_still_can_after_the_packages_are_chosen_again(author, monkeypatch):
+    own = {"latexmk": "/opt/tex/latexmk"}
+    which = shutil.which
+    monkeypatch.setattr(shutil, "which", lambda name, **options: own.get(name, which(name, **options)))
+    write({"a.tex": document("Eggs"), "a.py": 'import os\nprint(os.system("latexmk -pdf a > /dev/null"))'})
+    assert author.run("run --save a.py").out.split()[-1] == "0"
+    shutil.copytree(".", "../clone")
+    os.chdir("../clone")
+    write({"requirements.txt": "six"})
+    assert author.run("run").out.split()[-1] == "0"
+
+
 def test_an_old_log_stays_a_by_product_once_the_aux_file_is_a_result(author):
     write({"a.tex": document("Eggs"), "a.aux": "", "a.log": "old"})
     author.run("run --save pdflatex a")

@@ -35,6 +35,7 @@ from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord, find_saved_command
 from quorate.publishing.saved_permissions import Permission, remember_permissions
 from quorate.publishing.version_changes import list_version_changes
+from quorate.scripts.languages.latex.language import LATEX_HELPERS
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.installed_packages import find_environment, list_differences, warn_of_changed_files
 from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
@@ -110,7 +111,10 @@ class ProjectPackages:
             wanted = self._add_last_opened(needs)._replace(remembers=self._remembers)
             if locked and locked.request.environment and not find_environment(needs):
                 wanted = self._keep_versions(wanted, locked, asked, note)
-            packages = lock_packages(wanted, note)._replace(has_latex=bool(locked and locked.request.has_latex))
+            has_latex = bool(locked and locked.request.has_latex)
+            if has_latex:
+                wanted = wanted._replace(programs=LATEX_HELPERS.union(wanted.programs or ()))
+            packages = lock_packages(wanted, note)._replace(has_latex=has_latex)
             self._chosen = (needs, packages)
             return packages
         self._require_permissions(locked.packages.lock, asked)

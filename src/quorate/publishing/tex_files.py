@@ -37,10 +37,11 @@ def find_tex_files(run: ProjectRun, progress: Progress) -> OutsideFiles:
     supplied = run.list_recorded("tex_supplied")
     if supplied and shutil.which("kpsewhich"):
         sought = {*map(os.path.basename, run.list_recorded("missing")), *supplied}
-        read = run.input_names
+        # A copy of a step's result would hide the new one from TeX.
+        known = run.input_names | {name_of(path) for step in run.steps for path in step.outputs}
         try:
             found = _locate_own(sorted(filter(_INPUT_NAME.fullmatch, sought)), supplied)
-            sources = {f"{TEX_INPUTS}/{source.name}": source for source in found if os.path.relpath(source) not in read}
+            sources = {f"{TEX_INPUTS}/{path.name}": path for path in found if os.path.relpath(path) not in known}
         except (OSError, subprocess.SubprocessError):
             said = "kpsewhich did not answer, so it is unknown whether your own TeX tree has files for this run"
             progress("note", ImportantNote(f"{said}; if it does, copy them into {TEX_INPUTS}/"))
@@ -84,11 +85,9 @@ def list_lacked_by_products(run: ProjectRun) -> set[str]:
     cleaned = {stem for stem, suffix in map(os.path.splitext, rewritten) if suffix in (".pdf", ".dvi")} - stems
     rewritten.update(stem + suffix for stem in stems for suffix in LOG_SUFFIXES)  # the starter has removed those
     sought = {place.lstrip("/") for place in run.list_recorded("missing")}
-    lacked = {
-        path
-        for path in run.view.by_products - rewritten
-        if name_of(path) in sought and os.path.splitext(path)[0] not in cleaned and not path.endswith(_LISTS_OF_PATHS)
-    }
+    # A step that cleans up looks for all by-products of its document, but needs only the bibliography.
+    needed = (one for one in run.view.by_products if one.endswith(".bbl") or os.path.splitext(one)[0] not in cleaned)
+    lacked = {path for path in needed if name_of(path) in sought and not path.endswith(_LISTS_OF_PATHS)} - rewritten
     return set() if run.steps[-1].result.done.exit_code and run.list_recorded("tex_supplied") else lacked
 
 

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -36,6 +37,15 @@ def test_a_result_is_refused_if_the_script_looked_for_a_file_that_was_not_sent(k
     with pytest.raises(UnsentFiles, match=f"report.py looked for {RATES}.*--file {RATES}"):
         record_of(kind, text).require_complete(None)
     record_of(kind, text, sent=(RATES,)).require_complete(None)
+
+
+@pytest.mark.parametrize("is_installed", [False, True])
+@pytest.mark.parametrize("lack", [b"", b"r_packages\0dplyr\0", b"python_packages\0gull\0"])
+def test_a_mere_test_for_a_program_is_not_why_a_run_fails_that_has_lacked_a_package(monkeypatch, lack, is_installed):
+    monkeypatch.setattr(shutil, "which", lambda name: f"/opt/{name}" if is_installed else None)
+    origin = Origin(folder=os.getcwdb(), sent=(), read_ns=0, script="report.sh", packages={})
+    record = RunRecord(origin, [Element(0, "exit", 1, b"", record=b"program_probes\0pdflatex\0" + lack)])
+    assert ("pdflatex" in [one.source for one in record.lacked_tools()]) == (is_installed or not lack)
 
 
 def test_a_file_that_the_user_lacks_too_is_not_missed() -> None:

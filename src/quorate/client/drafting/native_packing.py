@@ -30,7 +30,7 @@ from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import Millis
 from quorate.model.wheel_lock import WheelLock
 from quorate.model.workspace import PACKAGES, RunFile
-from quorate.scripts.languages.latex.language import LATEX_PROGRAMS
+from quorate.scripts.languages.latex.language import LATEX_HELPERS, LATEX_PROGRAMS
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_launcher
 from quorate.scripts.languages.notebook_cells import read_code
 from quorate.scripts.languages.python.entry_points import script_of
@@ -195,7 +195,7 @@ class NativeJob:
         own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
         programs = {*programs_named_in(shell_text), *self._request.programs}
         programs |= {"typst"} if self._request.environment.get(RENDER_VARIABLE) == "typst" else set()
-        programs |= {"perl"} if self._has_latex() else set()  # latexmk is written in it
+        programs |= LATEX_HELPERS if self._has_latex() else set()
         imported = {one.name for step in self._steps if step.read for one in step.read.foreign}
         programs |= set() if imported.isdisjoint(_COMPILING_MODULES) else {"gcc"}
         own_package = find_built_package(self._steps, self._request.arguments, shell_text)

@@ -348,10 +348,14 @@ def test_a_co_author_is_told_if_changed_requirements_move_the_locked_versions(ve
     assert "the job does not have the versions of quorate.lock" in notes[0]
 
 
-def test_a_lock_keeps_latex_when_its_packages_are_chosen_again(venv):
-    lock_project([], has_latex=True)
-    write({"requirements.txt": "gull"})
-    assert [lock_project([]).has_latex for _ in range(2)] == [True, True]
+def test_a_lock_keeps_latex_and_its_perl_when_its_packages_are_chosen_again(venv, monkeypatch, tmp_path):
+    with monkeypatch.context() as patch:  # it must end before that of the index, which also sets the mirror
+        patch.setenv(MIRROR_VARIABLE, write_channel(tmp_path / "channel", [*CHANNEL, record("perl", "5.32")]))
+        lock_project([], has_latex=True, programs=frozenset({"perl"}))
+        write({"requirements.txt": "gull"})
+        for _ in range(2):
+            locked = lock_project([])
+            assert (locked.has_latex, locked.versions["perl"]) == (True, "5.32")
 
 
 def test_the_python_of_an_environment_for_quorate_alone_is_no_change(venv, monkeypatch):

@@ -11,6 +11,8 @@ from quorate.scripts.languages.record import Language, StepType
 LATEX_PROGRAMS = frozenset(
     {"latex", "pdflatex", "xelatex", "lualatex", "latexmk", "bibtex", "makeindex", "kpsewhich", "dvipng", "epstopdf"}
 )
+LATEX_HELPERS = frozenset({"perl"})
+"""The programs that a job with LaTeX takes from conda-forge. latexmk is written in Perl."""
 _PASS_SUFFIXES = (".aux", ".toc", ".lof", ".lot", ".out", ".nav", ".snm", ".vrb", ".idx", ".bcf", ".run.xml", ".xdv")
 """One pass writes these for the next. So is a .bbl file, unless it replaces the .bib file, as on arXiv."""
 TEXT_SUFFIXES = (".aux", ".toc", ".lof", ".lot")
