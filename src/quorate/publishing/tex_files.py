@@ -78,8 +78,8 @@ def _ask_kpsewhich(*words: str) -> list[str]:
 
 
 def list_lacked_by_products(run: ProjectRun) -> set[str]:
-    """Return the hidden by-products that the run has looked for although it did not typeset their document, as the
-    package xr looks for the labels of a supplement."""
+    """Return the hidden by-products that the run has looked for and has not made, such as the labels of a supplement
+    for the package xr, or the .bbl file if no step runs BibTeX."""
     rewritten = {path for step in run.steps for path in step.outputs}
     stems = {path.removesuffix(".aux") for path in rewritten if path.endswith(".aux")}
     cleaned = {stem for stem, suffix in map(os.path.splitext, rewritten) if suffix in (".pdf", ".dvi")} - stems
