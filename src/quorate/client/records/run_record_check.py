@@ -123,10 +123,11 @@ class RunRecord:
             return []
         installed = [Unsent("", name, tool="package") for name in self._list_lacked_packages()]
         installed += [Unsent("", name + OPTIONAL_MARK, tool="r_package") for name in self._list_probed_r_packages()]
-        sought = self._list_programs()
         if {"python_packages", "r_packages"} & self._texts.keys():
             # That lack explains a failure. A program that the script only tests for would change the branch it takes.
             sought = [*self._of("programs"), *filter(shutil.which, self._of("program_probes"))]
+        else:
+            sought = self._list_programs()
         names = {os.path.basename(path).rpartition("linux-gnu-")[2] for path in sought}
         if all(part.ok for part in self._parts):  # scripts often draw other figures if they find no LaTeX
             of_latex = filter(shutil.which, sorted(names & LATEX_PROGRAMS))
