@@ -29,7 +29,11 @@ from typing import NamedTuple
 from tests.support.environments import environment as new_environment
 from tests.support.repository import ROOT, name_of, repository_files
 
+from quorate.execute.determinism.pinning import locate_shim
+from quorate.execute.native.editions import NEWEST_EDITION
+
 TABLE = Path(__file__).with_name("table.toml")
+STARTER = "src/quorate/guest/starter/"
 USUAL_CPU_S = 3
 """What a mutation counts for if the table gives no figure. Most take less."""
 MEAN_CPU_S_MAX = 6
@@ -131,9 +135,23 @@ class Copy:
         text = path.read_text(encoding="utf-8")
         overwrite(path, text.replace(mutation.old, mutation.new))
         try:
-            yield
+            with self._next_edition() if mutation.file.startswith(STARTER) else contextlib.nullcontext():
+                yield
         finally:
             overwrite(path, text)
+
+    @contextlib.contextmanager
+    def _next_edition(self) -> Iterator[None]:
+        """Open the next native edition, as `make shim` would. A released one has a frozen copy of the starter."""
+        if not NEWEST_EDITION.release:
+            yield
+            return
+        opened = self.root / name_of(locate_shim(NEWEST_EDITION.number + 1))
+        shutil.copy(locate_shim(NEWEST_EDITION.number), opened)
+        try:
+            yield
+        finally:
+            opened.unlink()
 
     def run(self, tests: Sequence[str], *options: str) -> PytestRun:
         """Run these tests. `tests` must not be empty, or pytest would run all that there are."""
