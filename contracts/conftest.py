@@ -9,6 +9,11 @@ from quorate.execute.contracts.engines import CallEngine, machine_engine
 from quorate.execute.contracts.replica import Replica
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """A run of these tests alone does not load tests/conftest.py, which declares the markers."""
+    config.addinivalue_line("markers", "slow: is costly, so only `make test-slow` runs it")
+
+
 @pytest.fixture(scope="session")
 def engine() -> CallEngine:
     return machine_engine()

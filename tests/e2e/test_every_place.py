@@ -195,6 +195,8 @@ def test_a_withheld_file_outside_the_project_keeps_it_from_providers(author, use
     write({"a.py": "import sys; print(len(sys.stdin.read()))", "../p.csv": "name\nAnna Example\n"})
     author.run("run --save --withhold ../p.csv --input ../p.csv a.py")
     assert "cannot go to providers" in " ".join(user("run --away").err.split())
+    write({"quorate.toml": 'program = "a.py"\nwithhold = ["../p.csv"]\n'})  # the project's files may derive from it
+    assert "cannot go to providers" in " ".join(user("run --away").err.split())
 
 
 def test_a_saved_consent_sends_no_file_and_a_later_command_saves_no_result_as_an_input(author, user):

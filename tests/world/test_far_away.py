@@ -156,6 +156,19 @@ def test_members_that_are_all_behind_nats_deliver(size: int) -> None:
     play(story, weather=FAR, providers=3)
 
 
+def test_members_that_cannot_reach_each_other_get_the_votes_from_the_requester() -> None:
+    async def story(world: World) -> None:
+        def apart(source: NodeId, target: NodeId, envelope: bytes) -> bytes | None:
+            return None if source != target and source in providers and target in providers else envelope
+
+        providers = ids(world, *world.town.providers)
+        world.wire.meddlers.append(apart)
+        await private_job(world)
+        await all_complete(world)
+
+    play(story, weather=FAR, providers=3)
+
+
 def test_a_requester_behind_nat_is_told_what_to_do_about_a_provider_behind_another() -> None:
     """The offer of the newcomer stands on the ledger, but never comes to this requester."""
 
