@@ -8,7 +8,7 @@ Names are loaded when they are first used, so that `import quorate` is cheap.
 
 from __future__ import annotations
 
-__version__ = "0.6.1"
+__version__ = "0.6.2"
 
 TYPE_CHECKING = False  # not from `typing`, which would delay every command
 if TYPE_CHECKING:
