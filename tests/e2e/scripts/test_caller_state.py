@@ -10,12 +10,10 @@ from pathlib import Path
 
 import pytest
 from tests.support.native import native_visible
-from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import write
 
 from quorate.client.functions import decorator
-from quorate.client.functions.caller_state import object_graph
 from quorate.client.functions.caller_state.object_graph import is_own_file
 
 pytestmark = pytest.mark.slow
@@ -241,13 +239,11 @@ def run():
         visible = native_visible() if runtime == "native" else runtimes_visible(runtime)
         with visible, pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor(1) as pool:
             patch.syspath_prepend(Path.cwd())
-            # The other tests that this process has imported are no modules of the program.
-            patch.setattr(object_graph, "_NOT_OWN", (*object_graph._NOT_OWN, f"{ROOT / 'tests'}/"))
             # In another thread, the code of this test does not count as a part of the program.
             return pool.submit(runpy.run_path, str(Path.cwd() / "main.py"), names, "__main__").result()["RESULT"]
 
     yield run
-    own = ("shop", "derived", "plugin", "chain", "helper")
+    own = ("shop", "derived", "plugin", "chain", "helper", "bystander", "starter")
     for name in [name for name in sys.modules if name.partition(".")[0] in own]:
         del sys.modules[name]
 
@@ -522,6 +518,40 @@ def test_a_program_that_changes_nothing_sends_nothing_more(run, sent):
     assert run(program("pass", "shop.bill(shop.TILL.total()), shop.DICE.random() < 1")) == (7, True)
     assert sent
     assert not any(b"__caller_state__" in content for content in sent)
+
+
+def test_a_loaded_module_that_does_not_import_the_jobs_modules_changes_nothing(run, sent):
+    source = """
+        from itertools import chain
+        import types
+
+        shop = types.SimpleNamespace(PRICES={})
+        shop.PRICES["tea"] = shop.FEE = shop.HEADERS = 1
+        setattr(shop, "TOKEN", chain)
+    """
+    write({"bystander.py": textwrap.dedent(source)})
+    assert run("pass\n" + program("pass", "shop.FEE, len(PRICES), len(shop.HEADERS)"))[0] == 7
+    for name in [name for name in sys.modules if name.partition(".")[0] in ("shop", "chain")]:
+        del sys.modules[name]
+    assert run("import bystander\n" + program("pass", "shop.FEE, len(PRICES), len(shop.HEADERS)"))[0] == 7
+    assert sent[0] == sent[1]
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"starter.py": "def start():\n    import shop\n    shop.HOOKS.append(3)\nstart()"},
+        {
+            "starter.py": "import helper\nhelper.start()",
+            "helper.py": "import shop\ndef start(): shop.HOOKS.append(3)",
+        },
+        {"starter.py": "import importlib\nstore = importlib.import_module('sh' + 'op')\nstore.HOOKS.append(3)"},
+    ],
+    ids=["in a function", "through another module", "by a computed name"],
+)
+def test_a_change_by_the_import_of_a_module_that_the_job_lacks_travels(run, files):
+    write(files)
+    assert run("import starter\n" + program("pass", "shop.HOOKS")) == [3]
 
 
 def test_an_inner_function_keeps_its_own_generator_and_may_call_another_job(run):

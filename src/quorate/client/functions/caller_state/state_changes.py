@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 
 from quorate.client.functions.caller_state.container_writes import follow_writes
 from quorate.client.functions.caller_state.function_caches import Entry, list_entries, may_read_input
+from quorate.client.functions.caller_state.module_imports import ModuleImports
 from quorate.client.functions.caller_state.name_usage import Reach, Usage, usage_of, whole_usage_of
 from quorate.client.functions.caller_state.object_graph import (
     ATOMS,
@@ -69,6 +70,15 @@ class ModuleSnapshot:
         self.earlier = list_running_code(self.function)
         if "_ih" in self.function.__globals__:  # the cells of a notebook have left the stack
             self.earlier.append(top_level_usage(source))
+
+    def list_running_modules(self) -> set[str]:
+        """Return the names of the modules whose code was on the stack then, or is now."""
+        usages = [*self.earlier, *list_running_code(self.function)]
+        files = {code.co_filename for usage in usages for code in usage.running}
+        modules = list_own_modules().items()
+        return {
+            name for name, each in modules if each.__file__ in files and vars(each) is not self.function.__globals__
+        }
 
     def lacks_cell_of(self, values: Collection[object]) -> bool:
         """Return whether a later cell of a notebook has defined one of these functions or classes."""
@@ -124,8 +134,14 @@ class StateChanges:
         self._changed_caches: set[int] = set()
         self._entries: dict[int, list[Entry]] = {}
         self._modules = {name: module for name, module in self._now.modules.items() if name in sent.imported}
+        imports = ModuleImports(self._now.modules)
+        self._importers = imports.list_importers(self._modules)
+        program = imports.list_program(
+            self._importers | snapshot.list_running_modules(), self._globals, snapshot.source
+        )
+        self._program = {name: module for name, module in self._now.modules.items() if name in program}
         self._home = self._stand_in(excerpt.objects)
-        roots = [self._home, *map(self._now.node_of, self._now.modules.values())]
+        roots = [self._home, *map(self._now.node_of, self._program.values())]
         usages = [Usage(names=set(excerpt.objects)), usage_of(snapshot.function.__code__)]
         usages += [whole_usage_of(compile_source(source)) for source in sent.sources]
         self._wanted = Reach(usages, roots, self._now.node_of)
@@ -214,28 +230,30 @@ class StateChanges:
 
     def _find_doubts(self, is_late: bool) -> PossibleChanges:
         """The whole program may have run before an object that `is_late`, which the snapshot did not see."""
-        others = [module for name, module in self._now.modules.items() if name not in self._modules]
-        earlier = [top_level_usage(read_source(each)) for each in others if is_late or each.__name__ != "__main__"]
         # The job does not import these, so it lacks whatever their import has done to its modules.
-        tops = {part for name in self._now.modules for part in name.split(".") if name in self._modules}
-        earlier = [usage for usage in earlier if not tops.isdisjoint(usage.imported)] + self._snapshot.earlier
+        others = self._importers - self._modules.keys()
+        if not is_late:  # the snapshot shows what a later import has done
+            others &= self._snapshot.graph.modules.keys() - {"__main__"}
+        earlier = [top_level_usage(read_source(self._program[name])) for name in others] + self._snapshot.earlier
         if is_late:
             earlier += [top_level_usage(self._snapshot.source), *list_running_code(self._snapshot.function)]
         known = self._snapshot.graph.nodes
         names = {name: value for name, value in self._globals.items() if callable(value) or id(value) in known}
-        roots = [self._stand_in(names), *map(self._before, self._now.modules.values())]
+        roots = [self._stand_in(names), *map(self._before, self._program.values())]
         sources = {id(module): read_source(module) for module in self._modules.values()}
         return PossibleChanges(earlier, roots, self._before, {**sources, id(self._home.value): self._excerpt.text})
 
     def _list_functions(self) -> list[FunctionType]:
         functions = [node.value for node in self._snapshot.graph.nodes.values() if node.kind == "function"]
+        unrelated = {id(vars(module)) for name, module in self._now.modules.items() if name not in self._program}
+        functions = [function for function in functions if id(function.__globals__) not in unrelated]
         return functions + [value for value in self._globals.values() if type(value) is FunctionType]
 
     @functools.cached_property
     def _outside(self) -> Usage:
         """The usage of the user's code that the function does not call."""
         usage = Usage()
-        for source in [self._snapshot.source, *map(read_source, self._now.modules.values())]:
+        for source in [self._snapshot.source, *map(read_source, self._program.values())]:
             usage.add(top_level_usage(source))
         for function in self._list_functions():
             if id(function) not in self._wanted.objects:
