@@ -13,6 +13,7 @@ from tests.support.native import native_visible
 from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import write
 
+import quorate
 from quorate.client.functions import decorator
 from quorate.client.functions.caller_state.object_graph import is_own_file
 
@@ -243,7 +244,7 @@ def run():
             return pool.submit(runpy.run_path, str(Path.cwd() / "main.py"), names, "__main__").result()["RESULT"]
 
     yield run
-    own = ("shop", "derived", "plugin", "chain", "helper", "bystander", "starter")
+    own = ("shop", "derived", "plugin", "chain", "helper", "bystander", "starter", "bare")
     for name in [name for name in sys.modules if name.partition(".")[0] in own]:
         del sys.modules[name]
 
@@ -552,6 +553,60 @@ def test_a_loaded_module_that_does_not_import_the_jobs_modules_changes_nothing(r
 def test_a_change_by_the_import_of_a_module_that_the_job_lacks_travels(run, files):
     write(files)
     assert run("import starter\n" + program("pass", "shop.HOOKS")) == [3]
+
+
+def test_a_change_through_a_package_without_a_file_travels(run):
+    write({"bare/rates.py": "TABLE = {'a': 1}", "starter.py": "import bare\nbare.rates.TABLE['a'] = 5"})
+    assert run("from bare import rates\nimport starter\n" + program("pass", "rates.TABLE")) == {"a": 5}
+
+
+def test_a_number_that_differs_from_the_arithmetic_in_its_source_travels(run, monkeypatch):
+    write({"helper.py": "RATE = -1 / 4"})
+    monkeypatch.syspath_prepend(Path.cwd())
+    monkeypatch.setattr("helper.RATE", 0.5)
+    assert run("import helper\n" + program("pass", "helper.RATE")) == 0.5
+
+
+def test_the_calls_of_a_map_do_not_share_the_generator_behind_an_imported_function(run):
+    write({"helper.py": "from random import random\nimport shop\nSIZE = shop.FEE * 2\ndef draw(): return random()"})
+    source = """
+        import helper, quorate, shop
+        shop.FEE = 3
+
+        @quorate.job(**OPTIONS)
+        def draw(n):
+            return helper.draw()
+
+        RESULT = draw.map([1, 2, 3])
+    """
+    assert len(set(run(source))) == 3
+
+
+def test_a_connection_that_a_module_assigns_after_its_import_of_the_function_stops_the_run(run):
+    helper = """
+        import sqlite3
+        LINK = None
+        def connect():
+            global LINK
+            LINK = LINK or sqlite3.connect(":memory:")
+            return LINK
+    """
+    plugin = """
+        import helper, quorate
+
+        @quorate.job(here=True, runtime="python-small")
+        def count():
+            return helper.connect().execute("select count(*) from sqlite_master").fetchone()
+    """
+    starter = """
+        import plugin, sqlite3
+        def prepare():
+            plugin.helper.LINK = sqlite3.connect(":memory:")
+    """
+    sources = {"helper.py": helper, "plugin.py": plugin, "starter.py": starter}
+    write({name: textwrap.dedent(source) for name, source in sources.items()})
+    with pytest.raises(quorate.FunctionFailed, match=r"helper\.LINK, which your program has changed"):
+        run("import starter\nstarter.prepare()\nRESULT = starter.plugin.count()")
 
 
 def test_an_inner_function_keeps_its_own_generator_and_may_call_another_job(run):

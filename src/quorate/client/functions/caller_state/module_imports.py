@@ -42,7 +42,10 @@ class ModuleImports:
     def _list_imports(self, namespace: dict[str, Any], source: str) -> set[str]:
         # A module that is imported under a computed name shows only as the value of a global.
         held = {value.__name__ for value in namespace.values() if type(value) is ModuleType}
-        return (held | _parse_imports(source, namespace.get("__package__") or "")) & self._modules.keys()
+        names = held | _parse_imports(source, namespace.get("__package__") or "")
+        # A package without `__init__.py` is not among the modules, and leads to those inside it.
+        packages = tuple(f"{name}." for name in held - self._modules.keys())
+        return {name for name in self._modules if name in names or name.startswith(packages)}
 
 
 @lru_cache(maxsize=1024)

@@ -152,7 +152,9 @@ class ObjectGraph:
                 return Node(value, "leaf", {})
             pairs = [pair for pair in vars(value).items() if not is_special(pair[0]) or type(pair[1]) is FunctionType]
             return Node(value, "class", _as_parts(pairs))
-        if id(self.modules.get(_attributes(value).get("__name__", ""))) != id(value):
+        name = _attributes(value).get("__name__", "")
+        is_namespace_package = name not in self._own and any(own.startswith(f"{name}.") for own in self.modules)
+        if id(self.modules.get(name)) != id(value) and not (is_namespace_package and not vars(value).get("__file__")):
             return Node(value, "leaf", {})
         pairs = [pair for pair in vars(value).items() if not pair[0].startswith("__") or not pair[0].endswith("__")]
         pairs += [pair for pair in vars(value).items() if pair[0] in ("__getattr__", "__version__")]

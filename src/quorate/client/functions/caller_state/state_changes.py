@@ -245,8 +245,8 @@ class StateChanges:
 
     def _list_functions(self) -> list[FunctionType]:
         functions = [node.value for node in self._snapshot.graph.nodes.values() if node.kind == "function"]
-        unrelated = {id(vars(module)) for name, module in self._now.modules.items() if name not in self._program}
-        functions = [function for function in functions if id(function.__globals__) not in unrelated]
+        namespaces = {id(self._globals), *(id(vars(module)) for module in self._program.values())}
+        functions = [function for function in functions if id(function.__globals__) in namespaces]
         return functions + [value for value in self._globals.values() if type(value) is FunctionType]
 
     @functools.cached_property
@@ -454,7 +454,9 @@ class StateChanges:
             usage = usage_of(function.__code__)
             if name in usage.assigned or (name in usage.cached and id(function) not in self._wanted.objects):
                 return None
-        if name in top_level_usage(self._snapshot.source).assigned:
+        # The snapshot lacks the functions of a module whose import had not ended yet.
+        usages = [whole_usage_of(compile_source(read_source(module))) for module in self._program.values()]
+        if any(name in usage.assigned for usage in [top_level_usage(self._snapshot.source), *usages]):
             return None
         return _name(path, step) if is_attribute else _name(path)
 

@@ -78,8 +78,17 @@ def find_assignments(source: str) -> dict[object, ast.expr]:
         match statement:
             case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, value):
                 if value and stores[name] == 1:
-                    assignments[name] = value
+                    assignments[name] = _fold_numbers(value)
     return assignments
+
+
+def _fold_numbers(expression: ast.expr) -> ast.expr:
+    """Return arithmetic on literals, such as `-1 / 4`, as one literal. Any other expression is returned as it is."""
+    allowed = ast.Constant | ast.BinOp | ast.UnaryOp | ast.operator | ast.unaryop
+    if all(isinstance(node, allowed) for node in ast.walk(expression)):
+        with suppress(ArithmeticError, TypeError, ValueError):
+            return ast.Constant(eval(compile(ast.Expression(expression), "", "eval")))
+    return expression
 
 
 class PossibleChanges:
@@ -159,6 +168,8 @@ class PossibleChanges:
         assigned = find_assignments(self._sources.get(id(owner.value), "")).get(name)
         if isinstance(assigned, ast.Constant):
             return "" if is_same(value, assigned.value) else "changed"
+        if name == "__self__" and self._node_of(value).kind == "leaf" and not self._node_of(value).digest:
+            return ""  # a library's own object, such as the generator behind `random.random`
         is_item = owner.kind in ("dict", "list") and step[0] != "attribute"
         is_reached = is_derived or (id(owner.value), step) in self._reach.slots
         is_stored = name in self._reach.usage.stored and self.has_reached(owner) and not is_item
