@@ -24,8 +24,8 @@ from quorate.api import uvicorn_server
 from quorate.api.bodies import send_paced
 from quorate.api.uvicorn_server import STEP_BYTES, ConnectionLimits, address_group, answer_on
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
+from quorate.home.config import TcpListener
 from quorate.model.units import MIB
-from quorate.node.config import TcpListener
 from quorate.node.deployment.tcp_listener import open_tcp_listener
 
 pytestmark = pytest.mark.slow

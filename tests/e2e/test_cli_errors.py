@@ -20,7 +20,7 @@ from tests.support.commands import is_refused, quorate
 from tests.support.network import Network, running, until
 
 from quorate import Quorate
-from quorate.node.config import load_config
+from quorate.home.config import load_config
 from quorate.node.deployment import control, localnet
 
 pytestmark = pytest.mark.slow

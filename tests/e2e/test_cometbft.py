@@ -25,8 +25,8 @@ from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_add
 from quorate import Quorate, connect
 from quorate.adapters.consensus.cometbft.files import EngineFiles, ed25519_key_file, key_address, public_part
 from quorate.errors import LedgerHalted, WorldError
+from quorate.home.config import load_config
 from quorate.model.money import AccountView
-from quorate.node.config import load_config
 from quorate.node.deployment import control
 from quorate.node.deployment.new_network import VOTING_STAKE_MICRO
 from quorate.node.deployment.processes import recorded, start_time

@@ -29,9 +29,9 @@ from quorate.errors import (
     NoNetwork,
     PortTaken,
 )
+from quorate.home.config import load_config
 from quorate.model.addresses import parse_endpoint
 from quorate.node.admission.invitation import Invitation
-from quorate.node.config import load_config
 from quorate.node.deployment import control
 from quorate.node.deployment.join import JoinSettings, join
 from quorate.node.deployment.processes import recorded

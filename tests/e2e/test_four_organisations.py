@@ -29,8 +29,8 @@ from tests.support.spread import PATIENCE_S, all_serve, ends_well, join, private
 import quorate
 from quorate import Draft, Job, Quorate, ResourceLimits
 from quorate.errors import CohortTooLarge, WorldError
+from quorate.home.config import load_genesis
 from quorate.model.units import MIB
-from quorate.node.config import load_genesis
 from quorate.node.deployment import control
 from quorate.receipt.verify import to_json
 

@@ -28,10 +28,10 @@ from quorate.client.keys.keyring import Keyring
 from quorate.client.pseudonyms import new_pseudonym
 from quorate.client.teams.tenant_join import join_tenant
 from quorate.execute.contract_wasm.from_bytecode.module import contract_module
+from quorate.home.config import TcpListener, api_url
 from quorate.language.assembler import assemble
 from quorate.language.verify import load
 from quorate.model.access_views import Quotas
-from quorate.node.config import TcpListener, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 

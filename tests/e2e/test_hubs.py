@@ -11,8 +11,8 @@ from tests.support.sites import answer, homes, invitation, unused_address
 
 from quorate import connect
 from quorate.errors import ContradictoryOptions
+from quorate.home.config import load_config
 from quorate.node.admission.invitation import Invitation
-from quorate.node.config import load_config
 from quorate.node.deployment.join import JoinSettings, join
 
 

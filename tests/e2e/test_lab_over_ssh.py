@@ -26,7 +26,7 @@ from tests.support.ssh_lab import USER_ID, Lab, explain_missing, install_on_serv
 
 from quorate import __version__
 from quorate.cli.ssh.release_wheel import Release
-from quorate.node.config import load_genesis
+from quorate.home.config import load_genesis
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(explain_missing()), reason=explain_missing())]
 

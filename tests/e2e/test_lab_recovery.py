@@ -24,10 +24,10 @@ from tests.support.spread import PATIENCE_S, await_providers, ends_well, invitat
 
 from quorate import Draft, Job, Quorate, connect
 from quorate.errors import CohortTooLarge, LedgerHalted, NotServing, UnknownJob
+from quorate.home.config import load_genesis
 from quorate.jobs.decoded_bodies import settlement_of
 from quorate.model.outcome import Receipt
 from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
-from quorate.node.config import load_genesis
 from quorate.node.deployment.duplicate_check import identity_under
 from quorate.node.ledger_copies.format import SETTINGS, CopySettings
 from quorate.node.rows import unpack
@@ -43,7 +43,7 @@ pytestmark = [
 PROVIDERS = ("p1", "p2", "p3")
 PAUSE_S = 0.5
 RESTART_WITH_LOG = """
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 from quorate.node.deployment import configs, control
 control.down(home_folder())
 control.start(home_folder(), configs.Switches(wire_log=True))

@@ -19,7 +19,7 @@ from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_add
 from quorate import Job, connect
 from quorate.client.draft import Draft
 from quorate.errors import BadBackup, InvalidField, JobsUnderWay, NetworkRunning, PolicyRefused
-from quorate.node.config import load_genesis
+from quorate.home.config import load_genesis
 from quorate.node.deployment import control
 from quorate.node.deployment.backup import restore_backup
 

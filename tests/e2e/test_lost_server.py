@@ -17,7 +17,7 @@ from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_add
 from quorate import Job, connect
 from quorate.client.draft import Draft
 from quorate.errors import AlreadyJoined, BadBackup, NetworkRunning, NotAMember
-from quorate.node.config import REPLACED
+from quorate.home.config import REPLACED
 from quorate.node.deployment import control
 from quorate.node.deployment.backup import write_backup
 from quorate.node.deployment.server_recovery import recover_server

@@ -11,8 +11,8 @@ from tests.support.network import running
 from quorate import Job
 from quorate.client.draft import ResourceLimits
 from quorate.errors import AboveCap, ContradictoryOptions, InvalidField, NetworkRunning, RunTimeout
+from quorate.home.config import NodeConfig
 from quorate.model.units import MIB
-from quorate.node.config import NodeConfig
 from quorate.node.deployment import localnet
 from quorate.node.deployment.configs import Switches, configure, first_config, save_config
 from quorate.node.deployment.external_services import Extras

@@ -16,10 +16,10 @@ from tests.support.native import native_task, native_visible
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Engine, Limits, Task
+from quorate.home.config import NodeConfig, load_config
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 from quorate.node import wiring
-from quorate.node.config import NodeConfig, load_config
 from quorate.node.deployment import control
 from quorate.node.deployment.configs import AS_BEFORE
 from quorate.node.deployment.new_network import Founding, create_whole

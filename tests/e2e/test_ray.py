@@ -23,8 +23,8 @@ from tests.support.sites import COMMAND_S, answer, homes, unused_address
 from quorate import connect
 from quorate.client.drafting.defaults import TRUST
 from quorate.errors import ContradictoryOptions, MissingExtra, WorldError
+from quorate.home.config import load_config
 from quorate.model.offer import ON_RAY, RAY_WEAKENS
-from quorate.node.config import load_config
 from quorate.node.deployment import control
 from quorate.node.deployment.configs import first_config, save_config
 from quorate.node.deployment.external_services import Extras

@@ -100,7 +100,7 @@ def test_the_wheel_shares_no_file_with_quorate_and_has_no_node(wheel: Path) -> N
 
 def test_a_module_that_needs_a_node_stops_the_build() -> None:
     with pytest.raises(SystemExit, match="imports"):
-        BUILDER["select_modules"]("quorate.node.home")
+        BUILDER["select_modules"]("quorate.home.paths")
 
 
 def test_bundles_get_the_same_answers(programs: Path, full: Cli, tmp_path: Path) -> None:

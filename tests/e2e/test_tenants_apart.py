@@ -18,7 +18,7 @@ from quorate import Job, errors
 from quorate.access.invitations import read_line
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.teams.tenant_join import join_tenant
-from quorate.node.config import TcpListener
+from quorate.home.config import TcpListener
 from quorate.node.deployment.configs import Switches
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,7 @@ from tests.support.network import running, until
 
 import quorate
 from quorate import Job
-from quorate.node.config import load_config
+from quorate.home.config import load_config
 from quorate.node.deployment import control
 
 pytestmark = pytest.mark.slow

@@ -37,11 +37,11 @@ from quorate.crypto.signing import Identity, verify
 from quorate.crypto.wrapping import SealKey, unwrap
 from quorate.execute.contract_declaration import contract_of
 from quorate.execute.kinds.contract import CALLED, CALLED_WASM
+from quorate.home.config import TcpListener, api_url
 from quorate.language.assembler import assemble
 from quorate.model.access_views import Quotas
 from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
-from quorate.node.config import TcpListener, api_url
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 

@@ -28,9 +28,9 @@ from tests.support.network import Network, until
 import quorate
 from quorate.cli.warm.launch import PROCESSES_MAX
 from quorate.cli.warm.messages import HandedCommand
+from quorate.home.home_format import write_format
 from quorate.node.deployment import control
 from quorate.node.deployment.processes import is_alive, record_warm, start_time, warm_processes
-from quorate.node.home_format import write_format
 
 pytestmark = pytest.mark.slow
 

@@ -81,7 +81,7 @@ OTHERS = {
     "client/splits": "client.models.split_files:KeptSplit",
     "client/tickets": "products.anonymity.client.tickets.wallet:Ticket",
     "client/tickets order": "products.anonymity.client.tickets.wallet:TicketOrder",
-    "config.json": "node.config:NodeConfig",
+    "config.json": "home.config:NodeConfig",
     "error.json": "node.deployment.processes:LastError",
     "functions": "model.offer:FunctionOffer",
     "inversions": "execute.models.split.worker_messages:Recovery",

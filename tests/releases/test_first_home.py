@@ -24,14 +24,14 @@ import quorate
 from quorate import Job, Quorate, errors
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
+from quorate.home.config import load_genesis
+from quorate.home.paths import FIRST_JOBS
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import check
 from quorate.legacy.archive import JobArchive
 from quorate.legacy.home import REPORT, carry_over
 from quorate.legacy.job_rows import LEFT_OPEN
-from quorate.node.config import load_genesis
 from quorate.node.deployment import control, localnet
-from quorate.node.home import FIRST_JOBS
 from quorate.receipt import verify
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]

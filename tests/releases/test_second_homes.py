@@ -19,8 +19,8 @@ from tests.support.network import until
 from tests.support.sites import COMMAND_S, homes, unused_address
 
 from quorate import __version__
+from quorate.home.home_format import TODAY, format_of
 from quorate.node.deployment.backup import lacks_of, restore_backup
-from quorate.node.home_format import TODAY, format_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 

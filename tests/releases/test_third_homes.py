@@ -38,10 +38,10 @@ from tests.support.sites import COMMAND_S, answer, homes, unused_address
 
 from quorate.execute.functions.added.names import find_model
 from quorate.execute.functions.catalogue import converted_folder
+from quorate.home.config import load_genesis
+from quorate.home.home_format import TODAY, format_of
 from quorate.model.protocols import NEWEST
-from quorate.node.config import load_genesis
 from quorate.node.deployment import control
-from quorate.node.home_format import TODAY, format_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 

@@ -18,6 +18,7 @@ from quorate.api import node_process
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import node_id
 from quorate.execute.engine import Execution, Task
+from quorate.home.config import NodeConfig
 from quorate.jobs.member import lease
 from quorate.jobs.member.statements import build_own_claim
 from quorate.messaging.envelopes import Message
@@ -29,7 +30,6 @@ from quorate.model.transaction import Equivocation
 from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.node import wiring
-from quorate.node.config import NodeConfig
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.dependencies import ProviderResources

@@ -29,13 +29,13 @@ from quorate.client.keys.keyring import Keyring
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
+from quorate.home.trust_store import TrustStore
 from quorate.model.audit_views import RerunOrder
 from quorate.model.grant import did_of
 from quorate.model.job_labels import labels_of
 from quorate.model.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
 from quorate.node.roles.provider.blob_readers import ANYBODY, add_reader
-from quorate.node.trust_store import TrustStore
 from quorate.policy.rulebook import Rulebook
 from quorate.products.clauses.api.audits import rerun_step
 from quorate.products.clauses.api.credentials import add_credential_file

@@ -32,6 +32,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import QUORUM, TRUST
 from quorate.errors import JobError
 from quorate.execute.engine import Execution, Glimpse, Task
+from quorate.home.config import BASE_MICRO, MEGA_FUEL_MICRO
 from quorate.market.pricing import MEGA_FUEL, times
 from quorate.model.claim import FUEL_PER_CPU_MS, Delivery
 from quorate.model.demands import Proof
@@ -41,7 +42,6 @@ from quorate.model.offer import Offer, prices_of
 from quorate.model.protocols import NEWEST, RULES
 from quorate.model.trap import RunStatus
 from quorate.model.units import KIB
-from quorate.node.config import BASE_MICRO, MEGA_FUEL_MICRO
 from quorate.node.deployment.new_network import STAKE_MICRO
 from quorate.node.loop_turn import Turn
 

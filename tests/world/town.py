@@ -25,12 +25,12 @@ from quorate.crypto.wrapping import SealKey
 from quorate.enclave.tsm import TsmReader
 from quorate.errors import PolicyRefused
 from quorate.execute.engine import Engine
+from quorate.home.config import HOSTING_MICRO
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
 from quorate.model.validators import SeatKeys
-from quorate.node.config import HOSTING_MICRO
 from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper
 from quorate.node.node import Node

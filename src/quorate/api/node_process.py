@@ -26,7 +26,7 @@ from quorate.api.memory_release import release_memory_regularly, share_one_heap
 from quorate.api.products import PLUGINS
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
-from quorate.node.config import NodeConfig, load_config
+from quorate.home.config import NodeConfig, load_config
 from quorate.node.deployment.backup_store import BackupStore
 from quorate.node.deployment.processes import ENTRY, LastError, leave_error
 from quorate.node.deployment.staged_restore import take_staged

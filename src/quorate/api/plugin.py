@@ -8,7 +8,7 @@ from types import ModuleType
 from typing import NamedTuple
 
 from quorate.api.endpoints.registry import Handlers
-from quorate.node.config import NodeConfig
+from quorate.home.config import NodeConfig
 from quorate.node.node import Node
 
 

@@ -14,7 +14,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.files.keys import read_secret, write_secret
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

@@ -16,7 +16,7 @@ from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.options.converters import respell
 from quorate.cli.options.global_options import EVERYWHERE, HELP_ALL, PLAIN, OutputOptions
 from quorate.cli.terminal.render import say_json
-from quorate.node.home import home_path
+from quorate.home.paths import home_path
 
 if TYPE_CHECKING:
     from quorate.cli.help_layout import HelpParts

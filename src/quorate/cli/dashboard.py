@@ -17,7 +17,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.keys.keyring import USER
 from quorate.dashboard.sign_in import CODE_S, BrowserSession
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp

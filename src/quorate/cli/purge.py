@@ -10,7 +10,7 @@ from quorate import errors
 from quorate.cli import products
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import on_interruption
-from quorate.node.home import spans_machines
+from quorate.home.paths import spans_machines
 
 
 def confirm_purge(losses: Sequence[str], *, yes: bool, as_json: bool, needs_consent: bool = False) -> None:

@@ -64,6 +64,8 @@ from quorate.client.submission.submitter import ClientParts, Submitter
 from quorate.client.user_warnings import warn_if_refuted
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
+from quorate.home.config import home_folder, load_genesis
+from quorate.home.paths import FIRST_JOBS, spans_machines
 from quorate.language.host import Call
 from quorate.language.state import EMPTY_STATE
 from quorate.model.admission_views import (
@@ -104,8 +106,6 @@ from quorate.model.views import (
     Quote,
     Ready,
 )
-from quorate.node.config import home_folder, load_genesis
-from quorate.node.home import FIRST_JOBS, spans_machines
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of_keys
 

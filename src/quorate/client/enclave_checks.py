@@ -11,10 +11,10 @@ from pathlib import Path
 from quorate.attestation.policy import EvidencePolicy
 from quorate.client.draw_verifier import Drawn
 from quorate.errors import EvidenceRefused, NoEvidence, OtherNonce
+from quorate.home.enclave_rules import with_rules_of
 from quorate.model.enclave import GatheredEvidence, MemberEvidence
 from quorate.model.job import Job
 from quorate.model.outcome import Delivered, Outcome
-from quorate.node.enclave_rules import with_rules_of
 from quorate.privacy.enclave_evidence import verified
 
 EVIDENCE_WAIT_MS = 30_000

@@ -18,6 +18,8 @@ from quorate.attestation.known_attacks import AS_OF, breaks_of
 from quorate.attestation.policy import DEBUG, SIMULATED, WEAK_STATUSES, EvidencePolicy, Measured
 from quorate.errors import EvidenceRefused, InvalidField, MalformedEvidence
 from quorate.files.saved_text import read_bytes
+from quorate.home.config import home_folder
+from quorate.home.enclave_rules import with_rules_of
 from quorate.model.attestation import (
     CERTIFICATE_BYTES_MAX,
     CERTIFICATES_MAX,
@@ -27,8 +29,6 @@ from quorate.model.attestation import (
     HardwareFamily,
 )
 from quorate.model.text_encodings import as_utf8
-from quorate.node.config import home_folder
-from quorate.node.enclave_rules import with_rules_of
 
 EvidenceFile = bytes | str | PathLike[str]
 """The content of a file, or its path."""

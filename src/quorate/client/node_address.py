@@ -8,9 +8,9 @@ from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.keys.keyring import USER, keyring_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork
+from quorate.home.config import load_genesis, read_settings
+from quorate.home.paths import DOOR, is_of_tenant
 from quorate.model.access import DoorAddress
-from quorate.node.config import load_genesis, read_settings
-from quorate.node.home import DOOR, is_of_tenant
 
 ADDRESS_FILE = "door.json"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.errors import QuorateError
+from quorate.home.paths import DOOR, home_path
 from quorate.model.units import HOUR_MS
-from quorate.node.home import DOOR, home_path
 
 
 async def from_peers(sha256: bytes, size_bytes: int, target: Path) -> bool:

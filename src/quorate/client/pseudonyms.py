@@ -15,11 +15,11 @@ from quorate.client.node_address import address_in
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import NameTaken, PolicyRefused, TooFewCredits
+from quorate.home.config import home_folder, load_genesis
+from quorate.home.paths import DOOR
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import own_registration
 from quorate.model.grant import did_of
-from quorate.node.config import home_folder, load_genesis
-from quorate.node.home import DOOR
 
 ALLOWANCE_MICRO = 200_000_000
 """Every payment to a pseudonym has this amount, so that the amount links nothing."""

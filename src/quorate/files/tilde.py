@@ -1,4 +1,4 @@
-"""The rule for `~` in a path that no shell has seen. `node/home.py` needs it, so it imports only `os`."""
+"""The rule for `~` in a path that no shell has seen. `home/paths.py` needs it, so it imports only `os`."""
 
 from __future__ import annotations
 

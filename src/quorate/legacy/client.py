@@ -14,6 +14,7 @@ from quorate.client.results.result import Result
 from quorate.crypto.commitments import salted
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, UnknownJob
+from quorate.home.paths import FIRST_JOBS
 from quorate.legacy.archive import JobArchive, place_of
 from quorate.legacy.job_rows import JobRow, explanation_of, view_of
 from quorate.legacy.results import logs_of, result_of
@@ -23,7 +24,6 @@ from quorate.model.monitoring_views import Timeline
 from quorate.model.outcome import Receipt
 from quorate.model.units import DIGEST_BYTES
 from quorate.model.views import Explanation, JobList, JobView, Ready
-from quorate.node.home import FIRST_JOBS
 
 
 class CarriedClient(Client):

@@ -22,6 +22,8 @@ from quorate.crypto.signing import node_id
 from quorate.errors import WrongKey
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import make_private_folder, replace_file
+from quorate.home.config import load_genesis
+from quorate.home.paths import FIRST_JOBS
 from quorate.legacy import values
 from quorate.legacy.archive import make_list
 from quorate.legacy.balances import Books
@@ -32,9 +34,7 @@ from quorate.model.contract import Deployment, GenesisContract
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis, GenesisAccount, Windows
 from quorate.model.units import Digest, MicroCredits
-from quorate.node.config import load_genesis
 from quorate.node.deployment.new_network import Founding, create
-from quorate.node.home import FIRST_JOBS
 from quorate.verify.methods import method_of
 
 REPORT = f"{FIRST_JOBS}/carried.txt"

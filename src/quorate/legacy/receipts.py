@@ -254,7 +254,7 @@ def check_json(
 
 def network_under(home: Path) -> Digest | None:
     """The id of the network of release 0.1.0 that `home` has, or had before its migration."""
-    from quorate.node.home import FIRST_JOBS  # quorate-verify has this module, but no code of a node
+    from quorate.home.paths import FIRST_JOBS  # quorate-verify has this module, but no code of a node
 
     for path in (home / FIRST_JOBS / "network.cbor", home / "network.cbor"):
         with contextlib.suppress(OSError, MalformedBytes):

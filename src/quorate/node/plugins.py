@@ -12,6 +12,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.resident_memory import ResidentMemory
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.code_cache import ArtefactStore
+from quorate.home.config import NodeConfig
 from quorate.jobs.requester.state import JobState
 from quorate.model.effects import Post
 from quorate.model.job import Job
@@ -19,7 +20,6 @@ from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest
-from quorate.node.config import NodeConfig
 from quorate.node.loop_turn import Turn
 
 

@@ -12,14 +12,14 @@ from pathlib import Path
 
 from quorate.errors import NotAMember
 from quorate.execute.cpu_share import LOOK_S, CpuAccount
+from quorate.home.config import REPLACED, NodeConfig
+from quorate.home.paths import is_local
 from quorate.model.device_profiles import DeviceProfile, profile_named
 from quorate.node.admission.certificate_renewal import Renewal
 from quorate.node.admission.client import call_authority
 from quorate.node.admission.listener import AdmissionListener
 from quorate.node.admission.shared_port import SharedPort
 from quorate.node.admission.trusted_authorities import TrustedAuthorities
-from quorate.node.config import REPLACED, NodeConfig
-from quorate.node.home import is_local
 from quorate.node.node import Node
 from quorate.node.problem_reports import publish_problems
 from quorate.node.roles.authority.admission_handler import answer

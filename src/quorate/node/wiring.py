@@ -50,6 +50,20 @@ from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.files.keys import read_secret
 from quorate.files.private import lack_of_room, replace_file
+from quorate.home.config import (
+    BUCKET_KEY,
+    CONSENT_S,
+    CONTINUE_CONSENT,
+    HANDOVER_CONSENT,
+    RECOVERY_WRITTEN,
+    REPLACED,
+    NodeConfig,
+    load_config,
+    load_genesis,
+    require_enclave_server,
+)
+from quorate.home.paths import is_local
+from quorate.home.trust_store import TrustStore
 from quorate.model.addresses import parse_endpoint
 from quorate.model.consensus_port_types import Voter
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
@@ -62,19 +76,6 @@ from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
 from quorate.node.admission.trusted_authorities import TrustFiles
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.chosen_address import AddressFollower
-from quorate.node.config import (
-    BUCKET_KEY,
-    CONSENT_S,
-    CONTINUE_CONSENT,
-    HANDOVER_CONSENT,
-    RECOVERY_WRITTEN,
-    REPLACED,
-    NodeConfig,
-    load_config,
-    load_genesis,
-    require_enclave_server,
-)
-from quorate.node.home import is_local
 from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper
 from quorate.node.listen_addresses import host_towards, require_free
@@ -99,7 +100,6 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.wheels import WheelRelay
 from quorate.node.roles.sequencer import Sequencer
-from quorate.node.trust_store import TrustStore
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
 

@@ -31,7 +31,7 @@ def find_key_file() -> Path:
     A pseudonym has a key of its own, because a shared one would link it to its owner.
     """
     from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_keyring
-    from quorate.node.config import home_folder
+    from quorate.home.config import home_folder
 
     purpose = os.environ.get(AS_VARIABLE)
     return (pseudonym_keyring(home_folder(), purpose).folder if purpose else home_folder()) / KEY_FILE

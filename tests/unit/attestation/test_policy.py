@@ -18,8 +18,8 @@ from quorate.attestation.known_attacks import AS_OF, BREAKS
 from quorate.attestation.policy import EvidencePolicy, Measured
 from quorate.attestation.simulated import MAGIC
 from quorate.attestation.simulated_chip import CERTIFICATE_MS, SimulatedChip
+from quorate.home.enclave_rules import with_rules_of
 from quorate.model.attestation import Attestation, HardwareFamily
-from quorate.node.enclave_rules import with_rules_of
 
 BINDING = ReportBinding(b"n" * 32, b"key", b"program")
 CHIP = SimulatedChip(b"seed", NOW_MS)

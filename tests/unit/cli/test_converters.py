@@ -25,7 +25,7 @@ from quorate.cli.terminal import render
 from quorate.client.typed_numbers import real_number, whole_number
 from quorate.dashboard.page import PageRequest
 from quorate.errors import InvalidField
-from quorate.node.home import home_path
+from quorate.home.paths import home_path
 from quorate.products.services.cli.serve import HostingOptions, VersionOptions
 from quorate.scripts.job_files import placed
 from quorate.scripts.languages.python.entry_points import is_python

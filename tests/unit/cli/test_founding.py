@@ -11,10 +11,10 @@ from tests.support.sites import homes, unused_address
 
 from quorate.cli.doctor.command import cometbft_facts
 from quorate.errors import AlreadyJoined, InvalidField, NoNetwork
+from quorate.home.config import load_genesis
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import list_violations
 from quorate.model.codec import encode
-from quorate.node.config import load_genesis
 from quorate.node.deployment.joint_network import found_together, make_card, read_card_file
 from quorate.node.deployment.new_network import TREASURY_MICRO
 

@@ -18,6 +18,7 @@ from quorate.api.endpoints import admission, governance
 from quorate.cli.machines import halt_warning, node_control
 from quorate.cli.terminal import foreground
 from quorate.errors import MissingEngine, PolicyRefused, WorldError
+from quorate.home.config import load_config, load_genesis
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import list_violations
 from quorate.model.admission_views import MemberView
@@ -25,7 +26,6 @@ from quorate.model.codec import decode
 from quorate.model.founding import FoundingCard
 from quorate.model.governance_views import GovernorsView, GovernorView
 from quorate.model.views import LedgerView, ValidatorView
-from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment import control, go_build, joint_network, validator_keys
 from quorate.node.deployment.processes import Process
 

@@ -21,9 +21,9 @@ from quorate.cli.machines import ledger_handover
 from quorate.cli.machines.ledger_handover import hand_over
 from quorate.cli.terminal import foreground
 from quorate.errors import MissingEngine, PolicyRefused
+from quorate.home.config import load_config
 from quorate.model.views import LedgerView
 from quorate.node import wiring
-from quorate.node.config import load_config
 from quorate.node.deployment import go_build, handover
 from quorate.node.deployment.member_keys import identity_in
 from quorate.node.deployment.new_network import found

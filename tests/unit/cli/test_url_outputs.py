@@ -14,8 +14,8 @@ import quorate
 from quorate.client.results.result import Result
 from quorate.errors import InvalidField
 from quorate.files.local_paths import is_url
+from quorate.home.paths import home_path
 from quorate.node.deployment.backup import restore_backup, write_backup
-from quorate.node.home import home_path
 from quorate.publishing.public import make_bundle, rerun_bundle
 
 pytestmark = pytest.mark.slow

@@ -36,7 +36,7 @@ from quorate.environments.projects.project import Project
 from quorate.errors import InvalidField, TooFewSignatures, TooLarge, UnreadableFile, WrongArguments
 from quorate.files.keys import write_secret
 from quorate.files.saved_text import read_bytes, read_text
-from quorate.node.enclave_rules import with_rules_of
+from quorate.home.enclave_rules import with_rules_of
 from quorate.products.clauses.cli import event
 from quorate.products.contracts.cli import inputs
 from quorate.receipt.verify import from_json

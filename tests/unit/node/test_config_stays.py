@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from quorate.errors import InvalidField
-from quorate.node.config import load_config
+from quorate.home.config import load_config
 from quorate.node.deployment import control
 from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import create

@@ -24,13 +24,14 @@ from quorate.cli.machines.join_setup import SetupOptions, SetupPlan, add_runtime
 from quorate.cli.machines.voting_note import assess_voting_here
 from quorate.cli.main import main
 from quorate.execute.runtimes.published import runtime_named
+from quorate.home.config import NodeConfig
+from quorate.home.paths import default_home_path
 from quorate.model.addresses import parse_endpoint
 from quorate.model.admission_views import MemberState, MemberView
 from quorate.model.program import Program
 from quorate.model.voting_capacity import assess_voting
 from quorate.node import chosen_address
 from quorate.node.chosen_address import choose_address, choose_first_address
-from quorate.node.config import NodeConfig
 from quorate.node.deployment import control, saved_environment
 from quorate.node.deployment.configs import AS_BEFORE, configure, first_config, save_config
 from quorate.node.deployment.new_network import found, require_no_network
@@ -38,7 +39,6 @@ from quorate.node.deployment.processes import Process, mark_started, record
 from quorate.node.deployment.saved_environment import FILE, build_environment, save_environment
 from quorate.node.deployment.systemd_unit import is_generated_like, unit_text
 from quorate.node.deployment.user_unit import enable_user_unit
-from quorate.node.home import default_home_path
 from quorate.node.listen_addresses import in_a_row
 
 SYSTEMCTL = """#!/bin/sh

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import InvalidField, NetworkRunning
+from quorate.home.config import load_config
 from quorate.node import wiring
-from quorate.node.config import load_config
 from quorate.node.deployment import configs, control, localnet
 from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import create

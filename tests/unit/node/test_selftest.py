@@ -16,10 +16,10 @@ from quorate.execute.engine import RELEASED_ENGINE, Execution, Task
 from quorate.execute.kinds import wasm
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
+from quorate.home.config import NodeConfig, load_config
 from quorate.model.offer import Offer
 from quorate.model.program import LINKED, RUNS_SECOND_ENGINE, TIER_LIMITS
 from quorate.model.units import MIB, Digest, NodeId
-from quorate.node.config import NodeConfig, load_config
 from quorate.node.deployment.resource_caps import NodeCaps
 from quorate.node.roles.provider import selftest
 from quorate.node.roles.provider.capacity import REMEMBERED, card_speeds, cores_usable, offered_machine, steady

@@ -7,7 +7,7 @@ import pytest
 from tests.support.sites import unused_address
 
 from quorate.errors import BadBackup, PolicyRefused, UnreadableFile, WrongNetwork
-from quorate.node.config import CONTINUE_CONSENT, RECOVERY_WRITTEN
+from quorate.home.config import CONTINUE_CONSENT, RECOVERY_WRITTEN
 from quorate.node.deployment import server_recovery
 from quorate.node.deployment.backup import STORE, restore_backup, write_backup
 from quorate.node.deployment.duplicate_check import identity_under

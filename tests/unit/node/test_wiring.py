@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import InvalidField
-from quorate.node.config import NodeConfig
+from quorate.home.config import NodeConfig
 from quorate.node.wiring import build
 
 pytestmark = pytest.mark.slow

@@ -20,11 +20,11 @@ from quorate.client.keys.keyring import keyring_of
 from quorate.client.node_address import api_client_for
 from quorate.client.recovery.secret_shares import code_of
 from quorate.client.recovery.steps import KeyRecovery
+from quorate.home.config import home_folder, load_genesis
 from quorate.model.codec import V, decode, encode
 from quorate.model.grant import account_of, did_of
 from quorate.model.key_recovery import GivenShare, RecoveryPlan, RecoveryRequest
 from quorate.model.units import NodeId
-from quorate.node.config import home_folder, load_genesis
 
 T = TypeVar("T")
 REQUEST_FILE = "recovery.request"

@@ -15,7 +15,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.keys.keyring import SHARED_MARK, keyring_of
 from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, identities, new_pseudonym
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 
 EXAMPLE = "quorate key new clinic\nquorate run sales.py --file sales.csv --as clinic"
 LINKS = (

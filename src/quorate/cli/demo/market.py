@@ -23,9 +23,9 @@ from quorate.cli.example_files import example
 from quorate.cli.terminal.render import short
 from quorate.client.blocking import connect
 from quorate.crypto.signing import node_id
+from quorate.home.config import load_genesis
 from quorate.market.amount_formatting import in_credits
 from quorate.market.bonds import BOND_PER_PAY
-from quorate.node.config import load_genesis
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import FOUNDING

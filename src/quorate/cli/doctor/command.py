@@ -26,9 +26,9 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.execute.engine import FULL
+from quorate.home.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
+from quorate.home.paths import DOOR, is_of_tenant, start_command
 from quorate.model.offer import SIM_ENCLAVE
-from quorate.node.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
-from quorate.node.home import DOOR, is_of_tenant, start_command
 from quorate.privacy.tiers import COMPARED
 from quorate.verify.methods import METHODS
 

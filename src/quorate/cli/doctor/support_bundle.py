@@ -23,7 +23,7 @@ from quorate.api.endpoints import operations
 from quorate.cli.terminal import foreground
 from quorate.client.api_client import ApiClient
 from quorate.errors import QuorateError
-from quorate.node.config import BUCKET_KEY, load_config
+from quorate.home.config import BUCKET_KEY, load_config
 from quorate.node.deployment.processes import SUPERVISOR_LOG
 
 LOG_BYTES = 64 << 10

@@ -13,7 +13,7 @@ import msgspec
 from quorate.cli.hosts.messages import FileEntry
 from quorate.errors import InvalidField
 from quorate.files.private import lock_folder, replace_file
-from quorate.node.home import home_path
+from quorate.home.paths import home_path
 
 PREFIX = "on-"
 """The id of a network's job is hexadecimal, so it never begins like this."""

@@ -28,11 +28,11 @@ from quorate.client.each.file_results import Ending, FileResults, open_results
 from quorate.client.each.file_runs import FileRuns
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
+from quorate.home.paths import has_no_user, home_path
 from quorate.market.amount_formatting import in_credits
 from quorate.model.program import NATIVE
 from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.units import MicroCredits
-from quorate.node.home import has_no_user, home_path
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import is_step
 

@@ -27,7 +27,7 @@ from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.node.home import has_no_user, home_path
+from quorate.home.paths import has_no_user, home_path
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

@@ -8,9 +8,9 @@ from typing import Any
 from quorate.api import endpoints
 from quorate.cli.jobs.job_ids import client_of_job
 from quorate.client.node_address import api_client_for
+from quorate.home.config import home_folder
+from quorate.home.paths import FIRST_JOBS
 from quorate.model.outcome import Delivered
-from quorate.node.config import home_folder
-from quorate.node.home import FIRST_JOBS
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:

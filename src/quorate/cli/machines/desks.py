@@ -10,8 +10,8 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.invitation_input import invitation_from
+from quorate.home.config import home_folder
 from quorate.node.admission.invitation import Invitation
-from quorate.node.config import home_folder
 
 desk_app = App(
     name="desk",

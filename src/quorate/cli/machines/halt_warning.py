@@ -11,9 +11,9 @@ from quorate.api import endpoints
 from quorate.cli.terminal import foreground
 from quorate.client.node_address import api_client_of_process
 from quorate.errors import QuorateError, WorldError
+from quorate.home.paths import spans_machines
 from quorate.model.views import LedgerView, NodeView
 from quorate.node.deployment.processes import is_alive, recorded
-from quorate.node.home import spans_machines
 
 RESPONSE_S = 10.0
 """A node that hangs must not delay its stop for long."""

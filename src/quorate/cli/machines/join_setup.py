@@ -13,9 +13,9 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli.terminal import render
+from quorate.home.config import load_config
+from quorate.home.paths import default_home_path
 from quorate.model.program import NATIVE
-from quorate.node.config import load_config
-from quorate.node.home import default_home_path
 
 if TYPE_CHECKING:
     from quorate.node.deployment.user_unit import UnitReport

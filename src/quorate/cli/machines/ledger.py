@@ -16,9 +16,9 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
+from quorate.home.config import home_folder
 from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
 from quorate.model.views import LedgerView
-from quorate.node.config import home_folder
 
 invite_app = App(name="invite", help_epilogue=epilogue("quorate ledger invite --operator acme", *REFUSALS))
 join_app = App(

@@ -15,8 +15,8 @@ from quorate.cli.machines.ledger import say_ledger
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
+from quorate.home.config import home_folder
 from quorate.model.views import LedgerView
-from quorate.node.config import home_folder
 
 HANDOVER_S = 30.0
 FIRST_BLOCK_S = 120.0

@@ -11,7 +11,7 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.ssh.release_wheel import Release
 from quorate.cli.ssh.ssh_session import open_session, quote_remote, require_ssh
 from quorate.cli.terminal import foreground, render
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 
 
 def upgrade_machines(output: OutputOptions) -> int:

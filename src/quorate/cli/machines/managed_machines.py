@@ -17,7 +17,7 @@ from quorate.cli.ssh.ssh_session import SshSession
 from quorate.cli.terminal import foreground, render
 from quorate.crypto.digests import value_digest
 from quorate.files.private import replace_file
-from quorate.node.config import load_genesis
+from quorate.home.config import load_genesis
 
 LIST_FILE = "node/machines.json"
 REACHED_S = 15

@@ -17,9 +17,9 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.client.keys.keyring import USER
+from quorate.home.config import home_folder, load_config
 from quorate.market.amount_formatting import in_credits
 from quorate.model.money import AccountView
-from quorate.node.config import home_folder, load_config
 
 LEAVING_LINES = 3
 Amount = Annotated[

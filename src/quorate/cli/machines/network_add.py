@@ -31,10 +31,10 @@ from quorate.cli.ssh.ssh_session import (
     require_ssh,
 )
 from quorate.cli.terminal import foreground, render
+from quorate.home.config import home_folder
 from quorate.model.admission_views import InvitationOrder, MemberView
 from quorate.model.network_membership import check_name
 from quorate.model.node_problems import NodeProblem, describe_problem_code
-from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.model.admission_views import NewInvitation

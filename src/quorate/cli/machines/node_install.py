@@ -11,7 +11,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
-from quorate.node.config import home_folder, load_genesis
+from quorate.home.config import home_folder, load_genesis
 
 install_app = App(
     name="install",

@@ -20,10 +20,10 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.options.listener_options import ListenerOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.invitation_input import invitation_from
+from quorate.home.config import home_folder
 from quorate.model.device_profiles import profile_named
 from quorate.model.offer import DeviceClass, tiers_of
 from quorate.node.admission.invitation import Invitation
-from quorate.node.config import home_folder
 
 if TYPE_CHECKING:
     from quorate.model.admission import Welcome

@@ -16,7 +16,7 @@ from quorate.cli.machines.node_control import say_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 
 POLL_S = 0.5
 

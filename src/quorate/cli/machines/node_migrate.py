@@ -11,9 +11,9 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import on_interruption
-from quorate.node.config import home_of_any_age
-from quorate.node.home import start_command
-from quorate.node.home_format import FIRST, format_of
+from quorate.home.config import home_of_any_age
+from quorate.home.home_format import FIRST, format_of
+from quorate.home.paths import start_command
 
 migrate_app = App(
     name="migrate",

@@ -13,7 +13,7 @@ from quorate.cli.machines.node_control import say_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 
 COPY_WAIT_S = 10
 
@@ -73,10 +73,10 @@ def recover(
     public_host
         The address or name that others connect to (default: that of --listen).
     """
+    from quorate.home.paths import default_home_path
     from quorate.model.ledger_copies import COPIED
     from quorate.node.deployment import control
     from quorate.node.deployment.server_recovery import recover_server
-    from quorate.node.home import default_home_path
 
     home = home_folder()
     render.note("checking the file, the copy, and that the old server has stopped")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from quorate import errors
 from quorate.api.endpoints import admission
 from quorate.cli.terminal import foreground, render
+from quorate.home.config import home_folder, load_config
 from quorate.model.admission_views import MemberView
 from quorate.model.voting_capacity import VotingCapacity, assess_voting
-from quorate.node.config import home_folder, load_config
 
 
 def assess_voting_here(members: list[MemberView]) -> VotingCapacity:

@@ -20,9 +20,9 @@ from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.rates import rates
 from quorate.client.formatting.units import size
 from quorate.execute.functions.task import NAME
+from quorate.home.config import BASE_MICRO, MEGA_FUEL_MICRO, home_folder
+from quorate.home.paths import is_local
 from quorate.model.offer import FunctionOffer, Prices, prices_of
-from quorate.node.config import BASE_MICRO, MEGA_FUEL_MICRO, home_folder
-from quorate.node.home import is_local
 
 if TYPE_CHECKING:
     from quorate.execute.functions.catalogue import CatalogueModel

@@ -10,7 +10,7 @@ from cyclopts import Parameter
 
 from quorate.cli.terminal import render
 from quorate.errors import ContradictoryOptions
-from quorate.node.config import TcpListener, api_url
+from quorate.home.config import TcpListener, api_url
 
 
 @Parameter(name="*")

@@ -100,7 +100,7 @@ def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "
     This needs no user key, so it also works on a provider. `process` selects another process of a local network.
     """
     from quorate.client.node_address import api_client_for, api_client_of_process
-    from quorate.node.config import home_folder
+    from quorate.home.config import home_folder
 
     async def inside() -> T:
         api = api_client_of_process(home_folder(), process) if process else api_client_for(home_folder())

@@ -354,7 +354,7 @@ def _first_network(asked: VerifyRequest) -> tuple[Digest, str] | None:
     It is the id that this home's network has, or had before its migration. Return None for other receipts, with
     --network-id, or if there is no such network.
     """
-    from quorate.node.home import home_path
+    from quorate.home.paths import home_path
     from quorate.receipt.verify import is_of_first_release
 
     if asked.network_id or not is_of_first_release(asked.data):
@@ -407,7 +407,7 @@ def pinned_network(given: str) -> tuple[Digest | None, str]:
     Unless it is `given`, it is read from the home directory; no node is asked. Without a network, the id is None.
     """
     from quorate.crypto.digests import value_digest
-    from quorate.node.config import home_folder, load_genesis
+    from quorate.home.config import home_folder, load_genesis
 
     if given:
         return digest_named(given.strip().lower(), "network-id"), "--network-id"

@@ -12,7 +12,7 @@ from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
-from quorate.node.home import WARM, has_listener, has_todays_format, home_path
+from quorate.home.paths import WARM, has_listener, has_todays_format, home_path
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

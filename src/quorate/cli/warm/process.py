@@ -20,7 +20,7 @@ from pathlib import Path
 from quorate.cli.warm.fingerprint import PLAIN, WITH_NUMPY, WITH_WORKERS, socket_name
 from quorate.cli.warm.preload import preload, preload_shares
 from quorate.cli.warm.spare import SpareFork
-from quorate.node.home import has_listener
+from quorate.home.paths import has_listener
 
 POLL_S = 1.0
 

@@ -22,8 +22,8 @@ from quorate.credentials.verify import ProvedClaims
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKey
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import await_lock, make_private_folder, replace_file, world_error
+from quorate.home.trust_store import TrustStore
 from quorate.model.credential_views import CredentialStatus, IssuerPapers
-from quorate.node.trust_store import TrustStore
 
 SEED_BYTES, DATE_BYTES = 32, 8
 

@@ -15,6 +15,8 @@ from quorate.credentials.issue import IssuerWord, require_sound
 from quorate.credentials.token_parser import TYPE_PREFIX, presented, read_credential, subject_of_file
 from quorate.credentials.verify import TrustFiles, proved, signed_content
 from quorate.errors import BadCredential, InvalidField, RevokedCredential
+from quorate.home.config import home_folder
+from quorate.home.trust_store import TrustStore
 from quorate.model.credential_views import (
     CREDENTIAL_DAYS,
     CREDENTIAL_DAYS_MAX,
@@ -24,8 +26,6 @@ from quorate.model.credential_views import (
     IssuerPapers,
 )
 from quorate.model.units import DAY_MS
-from quorate.node.config import home_folder
-from quorate.node.trust_store import TrustStore
 
 ID_CHARS_MIN = 4
 

@@ -34,10 +34,10 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.result import Result
 from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES_PROTOCOL
+from quorate.home.config import home_folder
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
 from quorate.model.trap import RunStatus
 from quorate.model.units import MIB, MicroCredits
-from quorate.node.config import home_folder
 
 ARRAY_FILES_MAX = 64
 """With more, an element would have less room for its log than a job."""

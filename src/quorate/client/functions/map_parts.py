@@ -37,8 +37,8 @@ from quorate.client.results.chunk_ends import CallRun, runs_of_chunk
 from quorate.client.results.result import Result
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.private import replace_file, world_error
+from quorate.home.config import home_folder
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
-from quorate.node.config import home_folder
 from quorate.node.deployment.processes import recorded
 
 PART_CALLS = 2_048

@@ -16,10 +16,10 @@ from quorate.client.keys.keyring import keyring_of
 from quorate.environments.version_options import version_options
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.files.local_paths import require_local
+from quorate.home.config import home_folder
 from quorate.model.buying import WAYS
 from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
-from quorate.node.config import home_folder
 from quorate.privacy.tiers import tier_called
 
 _Positive = Annotated[int, msgspec.Meta(gt=0)]

@@ -267,7 +267,7 @@ def _with_data_sets(guest: Guest, home: str | None, stack: AsyncExitStack) -> Gu
     """Let the guest read its data sets from the node under `home`."""
     from quorate.client.data.datasets import blocks_at_node
     from quorate.client.node_address import api_client_for
-    from quorate.node.config import home_folder
+    from quorate.home.config import home_folder
 
     api = api_client_for(home_folder(home or ""))
     stack.push_async_callback(api.close)

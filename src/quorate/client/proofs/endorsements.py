@@ -96,6 +96,6 @@ def issuer_at(key: str | Path | None) -> Identity:
 
 def _own_identity() -> Identity:
     from quorate.client.keys.keyring import keyring_of
-    from quorate.node.config import home_folder
+    from quorate.home.config import home_folder
 
     return keyring_of(home_folder()).identity()

@@ -36,13 +36,13 @@ from quorate.execute.models.split import worker_messages
 from quorate.execute.models.task import InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.warm_workers.workers import WorkerStopped
+from quorate.home.config import home_folder
 from quorate.model.codec import encode
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.model_split import BOTTLENECK_VALUES_MAX, READABLE, RECOVERED_PERCENT_MAX, SplitTerms, epsilon_text
 from quorate.model.program import Program
 from quorate.model.tensors import Tensor, Tensors
 from quorate.model.units import DIGEST_BYTES, Digest
-from quorate.node.config import home_folder
 from quorate.privacy.tiers import tier_called
 
 if TYPE_CHECKING:

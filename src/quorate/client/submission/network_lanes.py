@@ -26,9 +26,9 @@ from quorate.errors import (
     WorldError,
 )
 from quorate.execute.kinds import kind_of
+from quorate.home.paths import is_local
 from quorate.model.job import JobLimits
 from quorate.model.resources import PLAIN
-from quorate.node.home import is_local
 from quorate.verify.methods import method_of
 
 OFFERED_WITHIN_S = 30

@@ -408,7 +408,7 @@ class Submitter:
         node_key = self._derive_node_key(key)
         for draft in drafts:
             if draft.tier.enclave:
-                from quorate.node.enclave_rules import require_family
+                from quorate.home.enclave_rules import require_family
 
                 require_family(draft.tier.enclave, self.home)
             spends = draft.split and draft.split.terms.epsilon_milli

@@ -19,13 +19,13 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import AlreadyJoined, WrongNetwork
 from quorate.files.private import replace_file
+from quorate.home.config import home_folder, load_genesis
+from quorate.home.home_format import write_format
 from quorate.messaging.signed_transactions import own_registration
 from quorate.model.access import JoinTenant
 from quorate.model.access_views import SessionView
 from quorate.model.codec import encode
-from quorate.node.config import home_folder, load_genesis
 from quorate.node.deployment.member_keys import user_in
-from quorate.node.home_format import write_format
 
 ELSEWHERE = "join under an empty QUORATE_HOME"
 OTHER_KEY = f"{ELSEWHERE}; or run quorate key new NAME --for-tenant, then join with --as NAME"

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.errors import InvalidField, NoNetwork
+from quorate.home.paths import AGENTS, has_listener
 from quorate.node.deployment.processes import RECORD, Process, is_alive, last_error, record, recorded, spawn, stop
-from quorate.node.home import AGENTS, has_listener
 
 ENTRY = ("-P", "-m", "quorate.products.clauses.agent.process")
 

@@ -35,10 +35,12 @@ from quorate.errors import (
 from quorate.files.keys import read_secret
 from quorate.files.local_paths import require_local
 from quorate.files.private import open_private_replacement, sync_folder, world_error
+from quorate.home.config import load_config, load_genesis
+from quorate.home.home_format import FORMAT_BYTES_MAX, SECOND, format_in, format_of
+from quorate.home.paths import AGENTS, FORMAT_FILE, is_local
 from quorate.model.codec import decode
 from quorate.model.node_departure import bad_backup
 from quorate.model.validators import Handover
-from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment.backup_files import KEPT, is_database, kept_files
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import alone, is_up
@@ -48,8 +50,6 @@ from quorate.node.deployment.sealed_key import NODE_KEY
 from quorate.node.deployment.staged_restore import stage
 from quorate.node.deployment.validator_keys import engine_for
 from quorate.node.drain_state import BACKUP_MARKS
-from quorate.node.home import AGENTS, FORMAT_FILE, is_local
-from quorate.node.home_format import FORMAT_BYTES_MAX, SECOND, format_in, format_of
 from quorate.node.listen_addresses import in_a_row, require_free
 from quorate.node.quorum_reads import HANDOVER
 from quorate.node.wiring import backup_tools

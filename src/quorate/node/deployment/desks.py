@@ -15,6 +15,8 @@ from quorate.crypto.tls_certificates import AUTHORITY_MS, Authority, Lifetime, f
 from quorate.errors import InvalidField, PolicyRefused
 from quorate.files.keys import write_secret
 from quorate.files.private import replace_file
+from quorate.home.config import NodeConfig, load_config, load_genesis
+from quorate.home.paths import is_local
 from quorate.model.addresses import parse_endpoint
 from quorate.model.desks import DesksAnswer
 from quorate.model.units import Millis
@@ -22,11 +24,9 @@ from quorate.node.admission.client import call_authority
 from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.known_desks import ask_for_desks, no_desks_yet
-from quorate.node.config import NodeConfig, load_config, load_genesis
 from quorate.node.deployment.configs import process_names, save_config
 from quorate.node.deployment.control import alone, disk_errors
 from quorate.node.deployment.duplicate_check import identity_under
-from quorate.node.home import is_local
 from quorate.node.listen_addresses import require_free
 
 

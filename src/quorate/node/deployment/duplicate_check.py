@@ -14,12 +14,12 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.tls_certificates import fingerprint_of, is_usual_authority
 from quorate.errors import NetworkRunning, NoNetwork, QuorateError, WrongNetwork
 from quorate.files.keys import read_secret
+from quorate.home.config import load_config, load_genesis
 from quorate.model.admission import PresenceAnswer, PresenceRequest
 from quorate.model.units import Digest, Millis
 from quorate.node.admission.client import AskAuthority, call_authority
 from quorate.node.admission.desk_files import load_desks
 from quorate.node.admission.requests import read_answer, signed_request
-from quorate.node.config import load_config, load_genesis
 from quorate.node.deployment.control import is_up
 
 LOOK_S = 0.5

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.files.keys import write_secret
+from quorate.home.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpListener, require_enclave_server
 from quorate.model.addresses import parse_endpoint
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.offer import DeviceClass
-from quorate.node.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpListener, require_enclave_server
 from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
 
 KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")

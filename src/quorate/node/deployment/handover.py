@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from quorate.errors import InvalidField, PolicyRefused
 from quorate.files.private import replace_file, sync_folder
+from quorate.home.config import HANDOVER_CONSENT, NodeConfig, load_config, load_genesis
+from quorate.home.paths import is_local
 from quorate.model.addresses import parse_endpoint
-from quorate.node.config import HANDOVER_CONSENT, NodeConfig, load_config, load_genesis
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import alone, disk_errors
 from quorate.node.deployment.validator_keys import engine_for, make_seat_keys
-from quorate.node.home import is_local
 from quorate.node.listen_addresses import in_a_row, require_free
 
 

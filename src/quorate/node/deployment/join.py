@@ -21,6 +21,8 @@ from quorate.crypto.tls_certificates import fingerprint_of
 from quorate.errors import AlreadyJoined, ClockSkew, ContradictoryOptions, UnsupportedMachine, UserError
 from quorate.execute.machine_report import machine_report
 from quorate.files.private import replace_file
+from quorate.home.config import NodeConfig, load_config, load_genesis
+from quorate.home.home_format import write_format
 from quorate.model.addresses import parse_endpoint
 from quorate.model.admission import DeskTerms, MemberRole, Welcome
 from quorate.model.network import read_genesis
@@ -29,7 +31,6 @@ from quorate.node.admission.desk_files import DESKS
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer
 from quorate.node.chosen_address import choose_first_address
-from quorate.node.config import NodeConfig, load_config, load_genesis
 from quorate.node.deployment.configs import first_config, save_config
 from quorate.node.deployment.control import alone, disk_errors, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
@@ -37,7 +38,6 @@ from quorate.node.deployment.member_keys import newcomer_in
 from quorate.node.deployment.new_network import keys_without_network, require_no_network
 from quorate.node.deployment.shared_home import require_not_running_elsewhere
 from quorate.node.deployment.validator_keys import engine_for, make_seat_keys, require_same_kind
-from quorate.node.home_format import write_format
 from quorate.node.listen_addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
 
 AGAIN = "join again with the same invitation,"

@@ -19,6 +19,8 @@ from quorate.errors import AlreadyJoined, InvalidField, QuorateError, Unsupporte
 from quorate.execute.machine_report import machine_report
 from quorate.files.private import make_private_folder, replace_file
 from quorate.files.saved_text import read_bytes
+from quorate.home.config import load_config
+from quorate.home.home_format import write_format
 from quorate.ledger.genesis import genesis_state
 from quorate.model.codec import decode, encode
 from quorate.model.desks import Desks
@@ -28,13 +30,11 @@ from quorate.model.network import Genesis, GenesisAccount
 from quorate.model.network_membership import UNINVITED, check_name
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
 from quorate.node.admission.desk_files import ROOTS, save_desks
-from quorate.node.config import load_config
 from quorate.node.deployment import new_network
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import alone, disk_errors
 from quorate.node.deployment.member_keys import user_in, worker_keys_in
 from quorate.node.deployment.validator_keys import make_seat_keys
-from quorate.node.home_format import write_format
 from quorate.node.listen_addresses import in_a_row
 
 CARD = "node/founding.card"

@@ -18,9 +18,9 @@ from typing import NamedTuple
 
 from quorate.errors import DiskFull, NetworkRunning, PolicyRefused
 from quorate.files.private import FOLDER_MODE, sync_folder, world_error
+from quorate.home.home_format import CARRIED, FIRST, TODAY, Format, format_of, require_usable, write_format
+from quorate.home.paths import FORMAT_FILE, stop_command
 from quorate.model.units import MIB
-from quorate.node.home import FORMAT_FILE, stop_command
-from quorate.node.home_format import CARRIED, FIRST, TODAY, Format, format_of, require_usable, write_format
 
 STEPS: dict[int, Callable[[Path], None]] = {
     2: lambda home: None,  # 0.2.0 must still run this home until its network is upgraded

@@ -18,6 +18,9 @@ from quorate.crypto.tls_certificates import AUTHORITY_MS, CERTIFICATE_MS, Author
 from quorate.errors import AlreadyJoined, InvalidField, PolicyRefused
 from quorate.files.keys import write_secret
 from quorate.files.private import make_private_folder, replace_file
+from quorate.home.config import NodeConfig
+from quorate.home.home_format import write_format
+from quorate.home.paths import start_command
 from quorate.model.addresses import NodeAddress, parse_endpoint
 from quorate.model.admission import SECRET_BYTES, JoinRequest
 from quorate.model.admission_views import InvitationOrder
@@ -39,14 +42,11 @@ from quorate.model.transaction import Register
 from quorate.model.units import MIB, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
 from quorate.node.admission.requests import Newcomer, read_request
-from quorate.node.config import NodeConfig
 from quorate.node.deployment.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.deployment.control import alone, disk_errors, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
 from quorate.node.deployment.member_keys import identity_in, newcomer_in, tls_key_in, user_in
 from quorate.node.deployment.processes import is_alive, recorded
-from quorate.node.home import start_command
-from quorate.node.home_format import write_format
 from quorate.node.listen_addresses import LOOPBACK, in_a_row, kept_or_free, require_free
 from quorate.node.roles.authority import rules
 

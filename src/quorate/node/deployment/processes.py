@@ -19,7 +19,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.files.replacement import open_replacement
-from quorate.node.home import WARM
+from quorate.home.paths import WARM
 
 RECORD = "localnet.json"
 SUPERVISOR = "supervisor.json"

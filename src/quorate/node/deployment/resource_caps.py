@@ -10,8 +10,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.home.config import NodeConfig
 from quorate.model.device_profiles import no_profile_on_ray, profile_named
-from quorate.node.config import NodeConfig
 
 
 class NodeCaps(NamedTuple):

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from quorate.errors import InvalidField
 from quorate.files.private import replace_file
-from quorate.node.config import read_settings
+from quorate.home.config import read_settings
 from quorate.node.deployment.processes import is_alive, recorded
 
 FILE = "node/environment.json"

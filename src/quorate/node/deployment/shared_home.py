@@ -11,6 +11,7 @@ from pathlib import Path
 
 from quorate.errors import NetworkRunning
 from quorate.files.private import find_lock_holder
+from quorate.home.paths import AGENTS, stop_command
 from quorate.node.deployment.processes import (
     SUPERVISOR,
     ProcessHost,
@@ -20,7 +21,6 @@ from quorate.node.deployment.processes import (
     recorded,
     recorded_supervisor,
 )
-from quorate.node.home import AGENTS, stop_command
 
 STORE_LOCK = "store.db.lock"
 

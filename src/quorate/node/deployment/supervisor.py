@@ -29,6 +29,7 @@ from typing import TextIO
 
 import msgspec
 
+from quorate.home.paths import AGENTS
 from quorate.node.deployment.agents import revive_agents, running_agents
 from quorate.node.deployment.processes import (
     RECORD,
@@ -46,7 +47,6 @@ from quorate.node.deployment.processes import (
     stop,
     warm_processes,
 )
-from quorate.node.home import AGENTS
 
 LOOK_S = 0.2
 AGENTS_LOOK_S = 5.0

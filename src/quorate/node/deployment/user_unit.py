@@ -16,6 +16,7 @@ from typing import Literal, NamedTuple
 
 from quorate.errors import QuorateError
 from quorate.files.replacement import open_replacement
+from quorate.home.paths import default_home_path
 from quorate.node.deployment import control
 from quorate.node.deployment.saved_environment import save_environment
 from quorate.node.deployment.systemd_unit import (
@@ -25,7 +26,6 @@ from quorate.node.deployment.systemd_unit import (
     unit_text,
     user_unit_folder,
 )
-from quorate.node.home import default_home_path
 
 COMMAND_S = 30.0
 START_S = 60.0

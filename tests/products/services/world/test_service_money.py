@@ -15,12 +15,12 @@ from tests.world.world import World, play
 
 from quorate.api.endpoints.drain import LEAVING
 from quorate.errors import JobsUnderWay
+from quorate.home.config import HOSTING_MICRO
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.money import DAY_USED
 from quorate.model.service import ChangeService, ServiceTerms
 from quorate.model.service_replication import MessageSent
 from quorate.model.units import HOUR_MS
-from quorate.node.config import HOSTING_MICRO
 from quorate.products.services.node.host.billing import ServiceBills
 from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.rules import billing

@@ -19,9 +19,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap
 from quorate.execute.machine_memory import CGROUPS, PROC, power_of_two_in
 from quorate.files.free_space import measure_free_bytes
+from quorate.home.config import NodeConfig
 from quorate.model.device_profiles import profile_named
 from quorate.model.units import KIB, MIB
-from quorate.node.config import NodeConfig
 
 CARDS = Path("/sys/class/net")
 PIECE_BYTES, PIECES, TRIES = 32 * KIB, 8, 4

@@ -11,13 +11,13 @@ from quorate.execute.core_limit import NO_CORE_LIMIT, CoreLimit
 from quorate.execute.engine import Engine
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.runtimes.store import RuntimeStore
+from quorate.home.trust_store import TrustStore
 from quorate.model.offer import Offer
 from quorate.node.node import Node
 from quorate.node.plugins import ProviderPlugin
 from quorate.node.roles.provider.functions import SoldFunctions
 from quorate.node.roles.provider.problems import MachineChecks
 from quorate.node.roles.provider.proof_queue import Prover
-from quorate.node.trust_store import TrustStore
 
 if TYPE_CHECKING:
     from quorate.enclave.launcher import Launcher

@@ -14,11 +14,11 @@ from quorate.execute.machine_memory import memory_for_a_guest, round_memory
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.runtimes.published import published
 from quorate.execute.runtimes.store import RuntimeStore
+from quorate.home.config import NodeConfig
 from quorate.model.node_problems import NodeProblem
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import MIB
-from quorate.node.config import NodeConfig
 
 USEFUL_BYTES = TIER_LIMITS["full"][0]
 """A provider with less memory is left out of ordinary jobs."""

@@ -23,6 +23,7 @@ from quorate.execute.kinds import KINDS
 from quorate.execute.machine_memory import memory_for_a_guest, power_of_two_in, round_memory
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.wasm.engine_fingerprint import behaviour_of, read_second_vectors
+from quorate.home.config import NodeConfig
 from quorate.model.buying import FIRM
 from quorate.model.device_profiles import profile_named
 from quorate.model.network import LIMITS_MAX
@@ -31,7 +32,6 @@ from quorate.model.program import RUNS_SECOND_ENGINE, TIER_LIMITS
 from quorate.model.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.build_manifest import own_build
-from quorate.node.config import NodeConfig
 from quorate.node.roles.provider.capacity import offered_machine, steady
 from quorate.privacy.tiers import tier_prices
 

@@ -16,6 +16,7 @@ from quorate.cohort.selection import wrapped_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, NoNetwork, UnknownJob
 from quorate.execute.kinds import blobs_of
+from quorate.home.enclave_rules import require_family
 from quorate.jobs.admission import admit, require_device_class
 from quorate.jobs.decoded_bodies import job_of
 from quorate.jobs.explain import explain
@@ -35,7 +36,6 @@ from quorate.model.submission import Accepted, Await, Draws, JobIds, Order, Quot
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
 from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, OwnMachine, Quote
 from quorate.node.blob_fetcher import BlobStore
-from quorate.node.enclave_rules import require_family
 from quorate.node.key_handler import KeyHandler
 from quorate.node.loop_turn import Turn, in_steps, in_turn
 from quorate.node.retention.expiry_index import YEAR_DAYS

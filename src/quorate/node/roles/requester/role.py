@@ -16,6 +16,7 @@ from typing import Any
 from cachetools import TTLCache
 
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
+from quorate.home.trust_store import TrustStore
 from quorate.jobs.decoded_bodies import settlement_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.requester import lifecycle
@@ -86,7 +87,6 @@ from quorate.node.roles.requester.result_fetcher import LargeResults
 from quorate.node.roles.requester.retention import delivered, job_retention
 from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage
-from quorate.node.trust_store import TrustStore
 
 FORWARD_PAUSE_MS = 1_000
 FORWARDED_MAX = 10_000

@@ -19,9 +19,9 @@ from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.client import Client
 from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.crypto.digests import value_digest
+from quorate.home.config import home_folder
 from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
 from quorate.model.ticket import AMOUNTS_MICRO
-from quorate.node.config import home_folder
 from quorate.products.anonymity.client.notes.client import Notes
 from quorate.products.anonymity.client.notes.views import OwnNoteView
 

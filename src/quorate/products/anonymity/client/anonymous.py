@@ -18,10 +18,10 @@ from quorate.client.keys.keyring import USER, keyring_of
 from quorate.client.keys.sealing import Parties
 from quorate.client.node_address import api_client_for
 from quorate.errors import ContradictoryOptions, NoCrowd, NoTicket, PolicyRefused
+from quorate.home.config import home_folder, load_genesis
 from quorate.model.job_labels import UNLABELLED
 from quorate.model.network import Genesis
 from quorate.model.units import MicroCredits
-from quorate.node.config import home_folder, load_genesis
 from quorate.products.anonymity.client.notes.files import FOLDER, NoteFolder
 from quorate.products.anonymity.client.one_time_identities import HolderFolder, Holding, TakenHolder, folder_of_job
 from quorate.products.anonymity.client.tickets.client import Tickets

@@ -20,7 +20,7 @@ from quorate.api.endpoints.registry import Handlers
 from quorate.client.api_client import CONNECTIONS_MAX
 from quorate.client.client import aconnect
 from quorate.errors import WorldError
-from quorate.node.config import read_settings
+from quorate.home.config import read_settings
 from quorate.products.clauses.agent.auditor import Auditor
 from quorate.products.clauses.agent.cases import Cases
 from quorate.products.clauses.agent.context import AgentContext

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from quorate.api.endpoints.registry import REQUESTER, Handlers
 from quorate.api.plugin import ApiPlugin
-from quorate.node.config import NodeConfig
-from quorate.node.home import AGENT_SOCKET, AGENTS, MAIN_AGENT
+from quorate.home.config import NodeConfig
+from quorate.home.paths import AGENT_SOCKET, AGENTS, MAIN_AGENT
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.products.clauses.api import audits, clauses, credentials, exports, logs, policies, witnesses

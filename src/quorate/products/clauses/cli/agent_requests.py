@@ -11,8 +11,8 @@ from cyclopts import Parameter
 from quorate.cli.terminal import foreground, render
 from quorate.client.node_address import api_client_for
 from quorate.errors import NoNetwork
-from quorate.node.config import home_folder
-from quorate.node.home import MAIN_AGENT, is_of_tenant
+from quorate.home.config import home_folder
+from quorate.home.paths import MAIN_AGENT, is_of_tenant
 from quorate.products.clauses.agent.control import start_agent
 from quorate.products.clauses.client.clauses import Clauses
 

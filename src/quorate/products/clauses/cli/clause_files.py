@@ -25,10 +25,10 @@ from quorate.client.signed_text_files import (
 )
 from quorate.client.wall_clock import now_ms
 from quorate.files.saved_text import read_bytes
+from quorate.home.config import home_folder
+from quorate.home.paths import is_local
+from quorate.home.trust_store import TrustStore
 from quorate.model.text_encodings import plain_bytes
-from quorate.node.config import home_folder
-from quorate.node.home import is_local
-from quorate.node.trust_store import TrustStore
 from quorate.products.clauses.audit.attachments import SALT_BYTES
 from quorate.products.clauses.cli.editions import clause_with_edition, edition_notes, read_draft
 from quorate.products.clauses.cli.named_files import named_file

@@ -15,10 +15,10 @@ from quorate.client.client import Client
 from quorate.client.payments.money import checked_amount
 from quorate.client.typed_numbers import span_ms
 from quorate.client.wall_clock import now_ms
+from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits
 from quorate.model.contract import ID_BYTES
 from quorate.model.units import DAY_MS
-from quorate.node.config import home_folder
 from quorate.products.clauses.client import covers
 from quorate.products.clauses.client.covers import cover_called, read_cover
 from quorate.products.clauses.rules.cover import TIME_MS_MAX, UNLIMITED, CoverTerms, KeyedTerms

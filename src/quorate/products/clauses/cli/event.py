@@ -17,7 +17,7 @@ from quorate.client.signed_text_files import signatures_path
 from quorate.client.wall_clock import now_ms
 from quorate.errors import quote_word
 from quorate.files.saved_text import read_text
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 from quorate.products.clauses.api.clauses import send_event
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, with_agent
 from quorate.products.clauses.rules.events import signed_event

@@ -29,8 +29,8 @@ from quorate.cli.terminal.output_files import write_whole
 from quorate.client.blocking import connect
 from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.credentials.sd_jwt_library import require_library
+from quorate.home.config import TcpListener
 from quorate.market.amount_formatting import in_credits
-from quorate.node.config import TcpListener
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import Switches
 from quorate.node.listen_addresses import LOOPBACK, kept_or_free

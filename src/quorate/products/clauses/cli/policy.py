@@ -22,11 +22,11 @@ from quorate.client.policies import rulebook_in
 from quorate.client.signed_text_files import own_name, signatures_path, text_at, text_to_sign, with_signatures
 from quorate.client.wall_clock import now_ms
 from quorate.errors import quote_word
+from quorate.home.config import home_folder
+from quorate.home.paths import has_listener, has_no_user, home_path, is_of_tenant
+from quorate.home.trust_store import TrustStore
 from quorate.model.grant import DID
 from quorate.model.policy_views import PolicyView
-from quorate.node.config import home_folder
-from quorate.node.home import has_listener, has_no_user, home_path, is_of_tenant
-from quorate.node.trust_store import TrustStore
 from quorate.policy.facts import Fields, JobQuestion
 from quorate.policy.lint import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.read import Policy, is_order, read_order, read_policy, unbound_names

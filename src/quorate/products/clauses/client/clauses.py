@@ -11,6 +11,7 @@ from quorate.api.endpoints import OWNER, Endpoint
 from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.errors import InvalidField
+from quorate.home.paths import AGENT_SOCKET
 from quorate.model.case_views import (
     AgentView,
     CaseList,
@@ -27,7 +28,6 @@ from quorate.model.json_form import EXACT_MAX
 from quorate.model.policy_views import PolicyComparison, PolicyText
 from quorate.model.workspace import RunFile
 from quorate.node.deployment.agents import agent_folder
-from quorate.node.home import AGENT_SOCKET
 from quorate.products.clauses.api import clauses as endpoints
 from quorate.products.clauses.api import exports, policies
 from quorate.products.clauses.api.agent_relay import AgentRelay

@@ -6,14 +6,14 @@ import os
 from contextlib import suppress
 
 from quorate.errors import QuorateError, UnreadableFile
+from quorate.home.config import home_folder
+from quorate.home.trust_store import TrustStore
 from quorate.model.anchor import AnchorProof
 from quorate.model.codec import decode
 from quorate.model.history_pin import HistoryClaim
 from quorate.model.network import read_genesis
 from quorate.model.outcome import Receipt
 from quorate.model.units import digest_named
-from quorate.node.config import home_folder
-from quorate.node.trust_store import TrustStore
 from quorate.products.clauses.audit.case_check import CaseCheck
 from quorate.products.clauses.audit.export import ANCHOR, GENESIS
 from quorate.products.clauses.audit.export_check import ExportPins, check_export

@@ -39,7 +39,7 @@ from quorate.files.private import (
     sync_folder,
     world_error,
 )
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 from quorate.products.requests.client.request_files import OpenedRequest, open_request
 from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME
 

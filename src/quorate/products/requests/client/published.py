@@ -12,8 +12,8 @@ from quorate.bundle.large_folder import StampedFile
 from quorate.errors import BadBundle, UnknownData
 from quorate.files.private import make_private_folder, replace_file
 from quorate.files.saved_text import read_bytes
+from quorate.home.config import home_folder
 from quorate.model.units import MIB
-from quorate.node.config import home_folder
 from quorate.products.requests.rules.description import DESCRIPTION_FILE, Description, open_description
 from quorate.texts.signed import ENVELOPE_BYTES_MAX, SignedText
 

@@ -16,7 +16,7 @@ from quorate.client.wall_clock import now_ms
 from quorate.errors import BadBundle
 from quorate.files.private import lock_folder, replace_file
 from quorate.files.saved_text import read_bytes
-from quorate.node.config import home_folder
+from quorate.home.config import home_folder
 from quorate.products.requests.rules.answers import (
     ENTRY_TYPE,
     HEAD_TYPE,

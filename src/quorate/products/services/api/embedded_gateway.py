@@ -9,8 +9,8 @@ import os
 
 from quorate.api.rest import listen_unix
 from quorate.errors import InvalidField, QuorateError
+from quorate.home.config import GATEWAY_SOCKET, NodeConfig
 from quorate.model.addresses import PORT_MAX
-from quorate.node.config import GATEWAY_SOCKET, NodeConfig
 from quorate.node.node import Node
 from quorate.products.services.api.gateway_endpoints import GatewayAddress, GatewayHandler
 

@@ -14,7 +14,7 @@ from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
-from quorate.node.config import GATEWAY_SOCKET, home_folder
+from quorate.home.config import GATEWAY_SOCKET, home_folder
 from quorate.products.services.api.gateway_endpoints import open_gateway
 
 if TYPE_CHECKING:

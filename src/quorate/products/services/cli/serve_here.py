@@ -14,7 +14,7 @@ from pathlib import Path
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import foreground, render
 from quorate.errors import PortTaken, UserError
-from quorate.node.config import GATEWAY_PORT, home_folder
+from quorate.home.config import GATEWAY_PORT, home_folder
 from quorate.node.deployment.tcp_listener import listen_tcp
 from quorate.products.services.api.gateway.app import serve_gateway
 from quorate.products.services.cli import output as lines

@@ -15,12 +15,12 @@ from quorate.credentials.token_parser import CREDENTIAL_BYTES_MAX
 from quorate.credentials.verify import IssuersClaims, TrustFiles, claims_of, holding
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCredential, QuorateError
+from quorate.home.trust_store import TrustStore
 from quorate.model.discovery import KNOWN_MAX
 from quorate.model.grant import did_of
 from quorate.model.offer import CREDENTIALS_MAX, Offer
 from quorate.model.units import Digest, NodeId
 from quorate.node.node import Node
-from quorate.node.trust_store import TrustStore
 
 AT_ONCE = 16
 PAUSES_S = (0.2, 1.0, 5.0)

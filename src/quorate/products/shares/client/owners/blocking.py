@@ -19,7 +19,7 @@ from quorate.client.client import Client, Home, aconnect
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import USER, keyring_of
 from quorate.errors import BadProposal, InvalidField
-from quorate.node.config import home_folder, load_genesis
+from quorate.home.config import home_folder, load_genesis
 from quorate.products.shares.client.owners.gather import KEYS_MINUTES, WAIT_S, Gathered, Gatherer
 from quorate.products.shares.client.owners.inputs import AVERAGE_PLACES, opened
 from quorate.products.shares.client.owners.join import Joiner

@@ -13,7 +13,7 @@ WARM = "warm"
 AGENTS, MAIN_AGENT, AGENT_SOCKET = "agents", "main", "agent.sock"
 """Each agent has a folder with its socket in `agents`. The node relays to the one named `main`."""
 FORMAT, FORMAT_FILE = 3, "format"
-"""The number of today's layout, and the file that has it (`node/home_format.py`)."""
+"""The number of today's layout, and the file that has it (`home/home_format.py`)."""
 
 
 def default_home_path() -> str:

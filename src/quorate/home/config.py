@@ -22,12 +22,12 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField, NoNetwork, PathTooLong, UnreadableFile
 from quorate.files.saved_text import read_text
+from quorate.home.home_format import format_of, require_usable
+from quorate.home.paths import home_path, spans_machines
 from quorate.model.addresses import LinkKind
 from quorate.model.network import Genesis, read_genesis
 from quorate.model.offer import DeviceClass
 from quorate.model.units import MIB, Count
-from quorate.node.home import home_path, spans_machines
-from quorate.node.home_format import format_of, require_usable
 
 SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""

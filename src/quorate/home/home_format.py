@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from quorate import __version__
 from quorate.errors import MalformedBytes, OtherVersion
+from quorate.home.paths import FORMAT, FORMAT_FILE
 from quorate.model.codec import entry_in, type_tag_in
-from quorate.node.home import FORMAT, FORMAT_FILE
 
 FORMAT_BYTES_MAX = 256
 CARRIED = ".carried"
