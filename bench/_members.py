@@ -16,7 +16,7 @@ from tests.support.job_town import Town
 from tests.support.node_ports import node_ports
 
 from quorate.adapters.storage.sqlite import SqliteStore
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.node.membership import CHANGE
 from quorate.node.node import Node
 from quorate.ports import Row

@@ -20,8 +20,8 @@ from quorate.execute.blocking import run_blocking
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.package_builds import list_recipes
 from quorate.execute.native.store import NativeStore
-from quorate.model.environment_lock import C_COMPILER
-from quorate.model.source_lock import SourceLock, decode_lock
+from quorate.model.locks.environment_lock import C_COMPILER
+from quorate.model.locks.source_lock import SourceLock, decode_lock
 from quorate.scripts.request import RunRequest
 
 BUILD_GOAL, SIMULATION_GOAL = 1.2, 1.05

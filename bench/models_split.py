@@ -16,7 +16,7 @@ from _measure import REST_S, ROOT, Figure, alternating, report, require_equal, s
 from _network import network
 
 import quorate
-from quorate.model.model_split import READABLE
+from quorate.model.job_parts.model_split import READABLE
 
 sys.path.insert(0, str(ROOT))
 from tests.support.hosts import bridged, lacking

@@ -18,7 +18,7 @@ from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.local.local_run import build_task, in_lane_here, open_native_engine
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.execute.blocking import run_blocking
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.scripts.request import RunRequest
 
 RECORDING_GOAL, PUBLISHING_GOAL, UNCHANGED_GOAL, LARGE_PROJECT_GOAL = 1.03, 1.2, 0.5, 1.5

@@ -16,7 +16,7 @@ import quorate
 from quorate.crypto.pair_keys import PairKeys
 from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey, decrypt_message, encrypt_message
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
 from quorate.node.deployment.configs import Switches
 
 BATCH = sized(100, 5)

@@ -30,9 +30,9 @@ from quorate.execute.wasm.engine_fingerprint import EngineVector, EngineVectors,
 from quorate.execute.wasm.settings import SETTINGS
 from quorate.execute.wasm.wasi.abi import CALL_SIGNATURES, MODULE
 from quorate.language.state import ContractState
-from quorate.model.codec import encode
-from quorate.model.contract import FunctionSignature
-from quorate.model.contract_declaration import Declaration
+from quorate.model.contracts.contract import FunctionSignature
+from quorate.model.contracts.contract_declaration import Declaration
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest
 
 # Numbers. The opcodes are found by asking the validator, so none is forgotten. Each runs on all pairs of ten operands.

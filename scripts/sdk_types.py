@@ -1,7 +1,7 @@
 """Writes the generated files of the TypeScript and Go SDKs. `make vectors` runs it.
 
 Types come from docs/spec/values.json. The fixed words and numbers that a reader of receipts must reproduce come from
-the Python code. `carried` is the frozen table of `model/frozen_sentences.py`; `sentences` are only shown.
+the Python code. `carried` is the frozen table of `model/sentences/frozen_sentences.py`; `sentences` are only shown.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from quorate.execute.runtimes.published import published
 from quorate.execute.starter_packing import packed_sources
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS
 from quorate.guest.starter import RECORD
-from quorate.model import contract
-from quorate.model.frozen_sentences import SENTENCES
+from quorate.model.contracts import contract
 from quorate.model.program import TIER_LIMITS
 from quorate.model.protocols import NEWEST, OLDEST
-from quorate.model.sentence_wording import CARRIED, WITHOUT_ENGINE
-from quorate.model.trap import VOTABLE
+from quorate.model.runs.trap import VOTABLE
+from quorate.model.sentences.frozen_sentences import SENTENCES
+from quorate.model.sentences.sentence_wording import CARRIED, WITHOUT_ENGINE
 from quorate.mpc.plans import cost, schedule
 from quorate.privacy.tiers import TIERS
 from quorate.receipt import channel, service

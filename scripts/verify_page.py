@@ -26,8 +26,8 @@ from quorate.bundle.startup_code import load_rules
 from quorate.bundle.verify import SUBSTITUTES
 from quorate.execute.runtimes.known_starters import load_starters
 from quorate.execute.runtimes.published import published
-from quorate.model.codec import encode
-from quorate.model.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
+from quorate.model.serialization.codec import encode
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = ROOT / "src/quorate/bundle/verify.html"

@@ -16,8 +16,8 @@ from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import COMMAND, FULL, Task
 from quorate.execute.wasm.import_policy import given_for
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import NO_WORKSPACE, RunFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 
 
 def files_in(root: Path) -> tuple[RunFile, ...]:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from quorate.guest import progress, save, saved, stopping
     from quorate.model.demands import Demands
     from quorate.model.outcome import Receipt
-    from quorate.model.views import JobView, Quote
+    from quorate.model.responses.views import JobView, Quote
     from quorate.publishing.public import make_bundle, rerun_bundle, verify_bundle
 
 __all__ = [
@@ -69,8 +69,8 @@ _PLACES = {
     "FunctionFailed": "quorate.client.functions.return_values",
     "Job": "quorate.client.drafting.builder",
     "JobError": "quorate.errors",
-    "JobView": "quorate.model.views",
-    "Quote": "quorate.model.views",
+    "JobView": "quorate.model.responses.views",
+    "Quote": "quorate.model.responses.views",
     "PeerError": "quorate.errors",
     "Policy": "quorate.client.legacy_policy",
     "Demands": "quorate.model.demands",

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from quorate.model.consensus_port_types import Agreed, Extension, Proposal, SnapshotOffer
+from quorate.model.nodes.consensus_port_types import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.units import Digest, Millis, NodeId
 
 
@@ -62,7 +62,7 @@ class Transport(Protocol):
     The frames of one sender keep their order. They are lost if the peer is out of reach, if nobody hears frames there,
     or if this transport is closed.
 
-    `answer` sets what this node replies to each topic (`model/discovery.py`), in place of the last call, before or
+    `answer` sets what this node replies to each topic (`model/market/discovery.py`), in place of the last call, before or
     after the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have
     replied or after `wait_ms`. A reply may be lost or repeated. It may be forged, so it needs a signature.
 

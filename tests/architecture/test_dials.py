@@ -26,7 +26,7 @@ FILES = {
     for folder, package in zip(FOLDERS, PACKAGES, strict=True)
     for path in (SOURCE / folder).iterdir()
 }
-FORMS = ("model/job.py", "model/contract.py")
+FORMS = ("model/job.py", "model/contracts/contract.py")
 """These say which fields a value must have. A decoder checks that, and it knows no dial."""
 LEGACY = "legacy/"
 """Release 0.1.0 had its own methods and tiers, and gets no further one."""

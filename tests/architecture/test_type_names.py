@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from quorate.api.error_codes import listing
-from quorate.model.schema import Describer
-from quorate.model.views import JobView
+from quorate.model.responses.views import JobView
+from quorate.model.serialization.schema import Describer
 
 
 def test_a_second_published_type_of_one_name_is_refused() -> None:

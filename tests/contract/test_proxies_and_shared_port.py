@@ -20,7 +20,7 @@ from tests.support.ports import free_ports
 from quorate.adapters.transport import hub_dialer, hubs
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.errors import NoNetwork
-from quorate.model.addresses import NodeAddress
+from quorate.model.nodes.addresses import NodeAddress
 from quorate.node.admission import client
 from quorate.node.admission.listener import AdmissionLimits, AdmissionListener
 from quorate.node.admission.shared_port import SharedPort

@@ -15,7 +15,7 @@ from tests.support.meshes import ZenohMesh, node, started, until
 
 from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh import ZenohTransport
-from quorate.model.discovery import REPLY_BYTES_MAX
+from quorate.model.market.discovery import REPLY_BYTES_MAX
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 

@@ -25,7 +25,7 @@ from tests.support.share_programs import by_three, operations_of
 
 import quorate.shares as qs
 from quorate.errors import CouldOverflow
-from quorate.model.mpc_plan import OPERATIONS
+from quorate.model.job_parts.mpc_plan import OPERATIONS
 from quorate.mpc.plans.checker import check
 
 pytestmark = pytest.mark.slow

@@ -23,7 +23,7 @@ from quorate.language import reference
 from quorate.language.host import Call, Context
 from quorate.language.opcodes import Op, Trap
 from quorate.language.verify import load
-from quorate.model.stark import StarkStatement
+from quorate.model.contracts.stark import StarkStatement
 from quorate.verify.stark import wire
 from quorate.verify.stark.provable_functions import WITHOUT_PROOF, find_unprovable_instruction
 from quorate.verify.stark.statements import LAST_PROVABLE_TRAP, build_argument

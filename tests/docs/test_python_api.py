@@ -91,9 +91,9 @@ def test_keyword_parameters_cover_the_values_that_they_fill() -> None:
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.buy_terms import BuyTerms
     from quorate.client.teams.access import Access
-    from quorate.model.access_views import Quotas
     from quorate.model.demands import Timeouts
-    from quorate.model.job_labels import LABELS
+    from quorate.model.job_parts.job_labels import LABELS
+    from quorate.model.responses.access_views import Quotas
     from quorate.products.clauses.api.audits import EntryFilter
     from quorate.products.clauses.client.audits import Audits
 

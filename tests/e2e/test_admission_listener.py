@@ -20,7 +20,7 @@ from tests.support.ports import free_ports
 from quorate.crypto.tls_certificates import fingerprint_of
 from quorate.crypto.wrapping import SEAL_PUBLIC_BYTES, encrypt_message
 from quorate.errors import NoNetwork, PortTaken, WrongNetwork
-from quorate.model.admission import DeskRequest
+from quorate.model.networks.admission import DeskRequest
 from quorate.model.units import NodeId
 from quorate.node.admission import client, listener
 from quorate.node.admission.client import HYBRID_ALPN, QUESTION_INFO, call_authority, framed

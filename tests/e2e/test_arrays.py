@@ -15,8 +15,8 @@ from tests.support.network import QUICK_REFUNDS, Network, is_gone, until
 from quorate import Draft, Job, Quorate, ResourceLimits
 from quorate.client.results.result import Result
 from quorate.errors import InvalidField, JobFailed, RunTimeout
-from quorate.model.codec import decode
-from quorate.model.output import ArrayInput
+from quorate.model.runs.output import ArrayInput
+from quorate.model.serialization.codec import decode
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

@@ -19,7 +19,7 @@ from quorate.execute.containers.packing import layer_of_programs
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Execution, Limits
 from quorate.model.program import PINNED_CONTAINER
-from quorate.model.workspace import RunFile, Workspace
+from quorate.model.runs.workspace import RunFile, Workspace
 
 pytestmark = pytest.mark.slow
 SOURCES = {

@@ -14,7 +14,7 @@ from tests.support.scripts import write
 
 from quorate.execute.blocking import run_blocking
 from quorate.execute.packages import index, pip
-from quorate.model.source_lock import SourceArchive
+from quorate.model.locks.source_lock import SourceArchive
 
 pytestmark = pytest.mark.slow
 

@@ -23,7 +23,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.integrity import tree_digest
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow

@@ -31,9 +31,9 @@ from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.selftest import probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import machine_name
-from quorate.model.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE, RunFile
 
 pytestmark = pytest.mark.slow
 SENT = (RunFile("in/a.txt", b"b\na\n"), RunFile("notes", b"old"))

@@ -25,7 +25,7 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.local.local_run import run_here
 from quorate.client.results.result import Result
 from quorate.crypto.digests import value_digest
-from quorate.model.dataset import CHUNK_BYTES
+from quorate.model.job_parts.dataset import CHUNK_BYTES
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 

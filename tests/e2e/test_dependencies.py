@@ -21,8 +21,8 @@ from quorate.api import error_codes
 from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, MissingDependency
-from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
+from quorate.model.serialization.codec import decode
 from quorate.node.blob_fetcher import RANGE_BYTES
 from quorate.receipt.verify import check
 

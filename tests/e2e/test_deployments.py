@@ -30,7 +30,7 @@ from quorate.errors import (
     PortTaken,
 )
 from quorate.home.config import load_config
-from quorate.model.addresses import parse_endpoint
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission.invitation import Invitation
 from quorate.node.deployment import control
 from quorate.node.deployment.join import JoinSettings, join

@@ -31,7 +31,7 @@ from quorate.execute.contract_wasm.from_bytecode.module import contract_module
 from quorate.home.config import TcpListener, api_url
 from quorate.language.assembler import assemble
 from quorate.language.verify import load
-from quorate.model.access_views import Quotas
+from quorate.model.responses.access_views import Quotas
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 

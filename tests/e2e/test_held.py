@@ -11,7 +11,7 @@ from tests.support.network import DRAWS_MAX, Network, until
 
 from quorate import Quorate
 from quorate.jobs.requester.timeouts import SILENCE_MS
-from quorate.model.views import JobView
+from quorate.model.responses.views import JobView
 
 pytestmark = pytest.mark.slow
 

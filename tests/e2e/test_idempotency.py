@@ -132,7 +132,7 @@ def test_the_same_bytes_sent_twice_are_one_job(network: Network, client: Quorate
     client.wait(job, 30)
 
     async def replayed() -> Accepted:
-        from quorate.model.codec import decode
+        from quorate.model.serialization.codec import decode
 
         courier = ApiClient(network.home / "node" / "door.sock")
         try:

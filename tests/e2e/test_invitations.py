@@ -16,7 +16,7 @@ from tests.support.network import Network, running, until
 from quorate.crypto.signing import Identity
 from quorate.crypto.tls_certificates import CERTIFICATE_MS, Authority, TlsKey, expiry_of
 from quorate.errors import InvitationRefused, NotAMember
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import DAY_MS
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join

@@ -17,8 +17,8 @@ from quorate.errors import InvalidField
 from quorate.execute.engine import Limits, Task
 from quorate.execute.native import data_sets, local_files
 from quorate.execute.sandbox.run import TOO_MUCH_PRINTED, UNCHANGEABLE_INPUT
-from quorate.model.codec import decode
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFiles
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFiles
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow

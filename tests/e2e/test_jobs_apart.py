@@ -15,9 +15,9 @@ from quorate.execute.containers.task import ContainerTask, container_entry
 from quorate.execute.engine import Glimpse, Limits
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.worker_jail import machine_name
-from quorate.model.dataset import DataFile, DataSet
+from quorate.model.job_parts.dataset import DataFile, DataSet
+from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE
 
 pytestmark = pytest.mark.slow
 

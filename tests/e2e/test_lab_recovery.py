@@ -27,7 +27,7 @@ from quorate.errors import CohortTooLarge, LedgerHalted, NotServing, UnknownJob
 from quorate.home.config import load_genesis
 from quorate.jobs.decoded_bodies import settlement_of
 from quorate.model.outcome import Receipt
-from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
+from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.node.deployment.duplicate_check import identity_under
 from quorate.node.ledger_copies.format import SETTINGS, CopySettings
 from quorate.node.rows import unpack

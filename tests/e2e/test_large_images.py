@@ -21,7 +21,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting import containers
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.execute.containers.task import INLINE_BYTES_MAX
-from quorate.model.dataset import CHUNK_BYTES
+from quorate.model.job_parts.dataset import CHUNK_BYTES
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 

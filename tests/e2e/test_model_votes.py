@@ -16,8 +16,8 @@ from quorate import Job, Quorate
 from quorate.client.drafting.voted_models import native_draft
 from quorate.crypto.digests import blob_digest
 from quorate.errors import ContradictoryOptions
-from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
+from quorate.model.serialization.codec import decode
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

@@ -27,12 +27,12 @@ from quorate.client import client as client_module
 from quorate.client.api_client import ApiClient
 from quorate.client.client import Client
 from quorate.errors import BadCommitment, ContradictoryOptions, JobFailed, UnknownBlob, WrongResult
-from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
-from quorate.model.output import Output
-from quorate.model.trap import RunStatus
+from quorate.model.responses.views import JobView
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
-from quorate.model.views import JobView
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 

@@ -26,7 +26,7 @@ from quorate.crypto.tls_certificates import Authority, Lifetime, TlsKey
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import CohortTooLarge
 from quorate.files.keys import write_secret
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.node.deployment.processes import ENTRY, last_error, recorded
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from tests.support.native_steps import run_steps, steps_task
 from quorate.execute.native import engine
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ from tests.support.native_steps import files_of, record_of, run_steps, run_task,
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.starter_packing import STARTER
-from quorate.model.run_settings import SETTINGS_FILE
+from quorate.model.runs.run_settings import SETTINGS_FILE
 
 pytestmark = pytest.mark.slow
 

@@ -24,8 +24,8 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import LIMIT_VARIABLE, counted_bytes
 from quorate.execute.packages.integrity import tree_digest
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.model.locks.wheel_lock import WheelLock
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import WheelLock
 
 pytestmark = pytest.mark.slow
 

@@ -23,7 +23,7 @@ from quorate.api.error_codes import TABLE
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import WrongResult
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from tests.support.projects import open_author, read_bundle, read_field
 from tests.support.scripts import write
 
 from quorate.execute.native.engine import NativeScripts
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ from tests.support.loopback_index import built, loopback_index
 from quorate.errors import DiskFull, InvalidField, WorldError
 from quorate.execute.packages.cache import LIMIT_VARIABLE
 from quorate.execute.packages.file_store import PackageFiles
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow

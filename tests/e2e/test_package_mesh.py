@@ -38,8 +38,8 @@ from quorate.execute.native.rootfs import root_packages
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.home.config import TcpListener
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.wheel_lock import Wheel, WheelLock
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel, WheelLock
 from quorate.node.deployment.agents import stop_agents
 from quorate.node.deployment.configs import Switches
 from quorate.node.range_requests import PAUSE_S

@@ -20,7 +20,7 @@ from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.rootfs import tool_wheels
 from quorate.execute.native.selftest import self_test
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.wheel_lock import WheelLock
+from quorate.model.locks.wheel_lock import WheelLock
 
 pytestmark = pytest.mark.slow
 

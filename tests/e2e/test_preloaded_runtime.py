@@ -16,8 +16,8 @@ from quorate.execute.engine import Execution, Task
 from quorate.execute.runtimes.install import script_task
 from quorate.execute.runtimes.published import for_chunks, published
 from quorate.execute.starter_packing import STARTER
-from quorate.model.codec import decode
-from quorate.model.workspace import RunFile, RunInput
+from quorate.model.runs.workspace import RunFile, RunInput
+from quorate.model.serialization.codec import decode
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 

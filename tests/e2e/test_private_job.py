@@ -19,9 +19,9 @@ from quorate.crypto.sealing import open_from, public_result_tag
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSeal, InvalidField, MissingKey, WrongKey
 from quorate.files.keys import write_secret
-from quorate.model.codec import decode
-from quorate.model.identity import DEFAULT_SUITE
-from quorate.model.output import Output
+from quorate.model.runs.output import Output
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.privacy.tiers.sealed import SEALED, output_info
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from tests.support.scripts import write
 
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.engine import NativeScripts
-from quorate.model.run_settings import SEPARATE_STEPS_FILE
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from tests.support.native import native_task, native_visible
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Engine, Limits, Task
 from quorate.home.config import NodeConfig, load_config
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 from quorate.node import wiring
 from quorate.node.deployment import control

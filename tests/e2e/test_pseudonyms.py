@@ -10,8 +10,8 @@ from tests.support.network import Network
 
 from quorate.client.pseudonyms import ALLOWANCE_MICRO
 from quorate.errors import MissingKey
-from quorate.model.codec import decode, encode
 from quorate.model.job import Job
+from quorate.model.serialization.codec import decode, encode
 
 pytestmark = pytest.mark.slow
 NODES, USERS = 3, 2

@@ -15,8 +15,8 @@ from quorate.environments.conda.locking import CondaNeeds, lock_conda
 from quorate.environments.conda.project import CondaProject
 from quorate.environments.version_options import VersionOptions
 from quorate.execute.engine import Execution
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.run_settings import FileTime
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.runs.run_settings import FileTime
 from quorate.scripts.languages.r.needs import RNeeds
 
 pytestmark = pytest.mark.slow

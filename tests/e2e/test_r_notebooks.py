@@ -12,7 +12,7 @@ from quorate.environments.conda.locking import CondaNeeds, lock_conda
 from quorate.environments.conda.project import CondaProject
 from quorate.environments.version_options import VersionOptions
 from quorate.guest.starter import r_notebook as runner
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.scripts.languages.r.needs import RNeeds
 
 pytestmark = pytest.mark.slow

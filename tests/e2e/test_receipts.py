@@ -18,9 +18,9 @@ from quorate import Draft, Job, Quorate
 from quorate.api import error_codes
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment, PeerError
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import CallOutcome
-from quorate.model.output import Output
+from quorate.model.contracts.contract_call import CallOutcome
+from quorate.model.runs.output import Output
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.receipt.proofs import proof_digest
 from quorate.receipt.verify import ProofAtHand, check, check_json, check_result, from_json, to_json

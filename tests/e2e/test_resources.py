@@ -14,7 +14,7 @@ from tests.support.network import Network, running, until
 
 from quorate import Draft, Job, Quorate
 from quorate.client.drafting.builder import Builder
-from quorate.model.sentence_wording import CARRIED, SHOWN
+from quorate.model.sentences.sentence_wording import CARRIED, SHOWN
 from quorate.node.roles.provider.capacity import cores_usable
 from quorate.receipt.verify import check
 

@@ -16,8 +16,8 @@ from quorate.guest.calling import FUNCTION, RETURNED
 from quorate.guest.chunks import pack_chunk
 from quorate.guest.starter import RECORD
 from quorate.guest.values import pack, unpack
-from quorate.model.codec import decode
-from quorate.model.workspace import PACKAGES, RunFile, RunInput
+from quorate.model.runs.workspace import PACKAGES, RunFile, RunInput
+from quorate.model.serialization.codec import decode
 from quorate.scripts.languages.python.script import Script
 from quorate.scripts.request import RunRequest
 

@@ -25,9 +25,9 @@ from tests.support.runtimes import runtimes_visible
 from tests.support.spread import PATIENCE_S, await_providers, invitation, join
 
 import quorate
-from quorate.model.codec import decode
 from quorate.model.network import Checkpoint
 from quorate.model.protocols import NEWEST
+from quorate.model.serialization.codec import decode
 from quorate.receipt.verify import check
 
 pytestmark = [

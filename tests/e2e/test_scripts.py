@@ -18,8 +18,8 @@ from quorate.errors import InvalidField
 from quorate.execute.engine import Batch, Execution, Task
 from quorate.execute.runtimes.install import LIMITS, script_task
 from quorate.execute.runtimes.published import PRELUDE_ENTRY
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE, RunFile
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from tests.support.commands import quorate
 from tests.support.network import Network
 
 from quorate import Job, Quorate
-from quorate.model.sentence_wording import SHOWN
+from quorate.model.sentences.sentence_wording import SHOWN
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

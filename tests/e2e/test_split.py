@@ -23,9 +23,9 @@ from quorate import Job, Quorate, Split
 from quorate.errors import BudgetSpent, ConsumerTooSmall, MissingTail, NoAttestedMachine
 from quorate.execute.models.numpy_arrays import unpacked_arrays
 from quorate.execute.models.onnxruntime_session import ModelSession
-from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
-from quorate.model.model_split import READABLE
+from quorate.model.job_parts.model_split import READABLE
+from quorate.model.serialization.codec import decode
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check
 

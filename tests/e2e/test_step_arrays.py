@@ -12,7 +12,7 @@ from quorate.bundle.reader import open_bundle
 from quorate.execute.engine import ENDLESS_MS
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.step_chain import StepChain
-from quorate.model.run_settings import SEPARATE_STEPS_FILE
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
 from quorate.model.units import HOUR_MS
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.rerunning import draw_sample, find_array

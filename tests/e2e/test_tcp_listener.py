@@ -29,11 +29,11 @@ from quorate.api.products import ENDPOINTS
 from quorate.client.node_address import api_client_for
 from quorate.crypto.digests import blob_digest
 from quorate.errors import NotSignedIn
-from quorate.model.access_views import Quotas
-from quorate.model.codec import decode
-from quorate.model.json_form import from_json
-from quorate.model.monitoring_views import PeriodCount
 from quorate.model.outcome import Outcome
+from quorate.model.responses.access_views import Quotas
+from quorate.model.responses.monitoring_views import PeriodCount
+from quorate.model.serialization.codec import decode
+from quorate.model.serialization.json_form import from_json
 from quorate.model.units import MIB
 from quorate.products.clauses.agent.control import start_agent
 

@@ -39,9 +39,9 @@ from quorate.execute.contract_declaration import contract_of
 from quorate.execute.kinds.contract import CALLED, CALLED_WASM
 from quorate.home.config import TcpListener, api_url
 from quorate.language.assembler import assemble
-from quorate.model.access_views import Quotas
-from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
+from quorate.model.responses.access_views import Quotas
+from quorate.model.serialization.codec import decode, encode
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.verify import check_json
 

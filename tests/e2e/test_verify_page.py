@@ -24,7 +24,7 @@ from quorate.bundle.verify import ReaderTrust, verify_bundle
 from quorate.bundle.wasm_starter import _parse_literal
 from quorate.errors import BadBundle, InvalidField, UnreadableFile
 from quorate.files.zip_archives import DamagedEntry, ZipReader
-from quorate.model import codec
+from quorate.model.serialization import codec
 from quorate.texts.signed import SignedText, TextSignature
 
 pytestmark = pytest.mark.slow

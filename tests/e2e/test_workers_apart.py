@@ -13,7 +13,7 @@ from quorate.execute.parties.task import PartyTask
 from quorate.execute.parties.workers import JailedParties
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 pytestmark = [
     pytest.mark.slow,

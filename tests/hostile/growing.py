@@ -20,7 +20,7 @@ from tests.hostile.readers import READERS, Reader
 from tests.support.repository import SOURCE
 
 from quorate.errors import QuorateError
-from quorate.model.codec import decode, encode, type_tag_in
+from quorate.model.serialization.codec import decode, encode, type_tag_in
 
 CORPUS = Path(__file__).parent / "corpus"
 INPUT_BYTES_MAX = 2048

@@ -20,8 +20,8 @@ from quorate.errors import QuorateError
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
 from quorate.messaging.evidence_verifier import Directory
-from quorate.model.codec import Value, decode
-from quorate.model.signed_statements import Envelope, Signed, quoted
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.signing.signed_statements import Envelope, Signed, quoted
 from quorate.model.units import NodeId
 
 LATEST_S = 2.0

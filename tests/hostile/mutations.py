@@ -12,7 +12,7 @@ import msgspec
 from tests.support.value_types import value_types
 
 from quorate.errors import QuorateError
-from quorate.model.codec import Value, decode, encode, type_tag, type_tag_in
+from quorate.model.serialization.codec import Value, decode, encode, type_tag, type_tag_in
 
 KINDS = {type_tag(kind): kind for kind in value_types()}
 """Every type of value by its type tag."""

@@ -23,16 +23,16 @@ from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import HeldPieces, put_folder
 from quorate.language import binary
 from quorate.language.verify import load
-from quorate.model import json_form
 from quorate.model.attestation import Attestation
-from quorate.model.codec import Value, decode, encode, type_tag, type_tag_in
-from quorate.model.identity import Suite
 from quorate.model.job import Job
 from quorate.model.outcome import Receipt
-from quorate.model.service_replication import MessageServed
-from quorate.model.service_slot import ServiceMessage, SlotEntry
+from quorate.model.serialization import json_form
+from quorate.model.serialization.codec import Value, decode, encode, type_tag, type_tag_in
+from quorate.model.services.service_replication import MessageServed
+from quorate.model.services.service_slot import ServiceMessage, SlotEntry
+from quorate.model.services.web import WebReply, WebRequest, is_own_path
+from quorate.model.signing.identity import Suite
 from quorate.model.units import Digest, Millis
-from quorate.model.web import WebReply, WebRequest, is_own_path
 from quorate.policy.read import read_policy
 from quorate.privacy.tiers import tier_of
 from quorate.products.clauses.rules.events import read_event

@@ -11,10 +11,10 @@ from tests.world.world import World
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
 from quorate.messaging.evidence_verifier import Directory
-from quorate.model.codec import Value, decode, encode
-from quorate.model.identity import Suite
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.units import Digest, NodeId
 
 

@@ -34,11 +34,11 @@ from quorate.messaging import envelopes as envelope_codec
 from quorate.model.agreement import Roster
 from quorate.model.assignment import Ack, Brief, CancelOrder
 from quorate.model.claim import Commit, DeliveryAck, RoundClose
-from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Effect, Send
 from quorate.model.job import Job
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.submission import Order
 from quorate.model.transaction import Expire
 from quorate.model.units import MIB, Digest, JobId, Millis

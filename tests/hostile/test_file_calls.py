@@ -17,8 +17,8 @@ from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.inodes import FolderInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES
 from quorate.execute.wasm.wasi.paths import CREATE
-from quorate.model.trap import is_votable
-from quorate.model.workspace import files_bytes, require_paths
+from quorate.model.runs.trap import is_votable
+from quorate.model.runs.workspace import files_bytes, require_paths
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from tests.world.world import Habits, World, play
 from quorate.api.products import ENDPOINTS
 from quorate.client.connection import HttpAnswer
 from quorate.errors import MalformedBytes
-from quorate.model.codec import decode, encode, type_tag_in
+from quorate.model.serialization.codec import decode, encode, type_tag_in
 
 pytestmark = pytest.mark.slow
 

@@ -26,9 +26,9 @@ from quorate.ledger.genesis import genesis_state
 from quorate.ledger.rule import BlockContext
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
-from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.network import Genesis
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
+from quorate.model.signing.signed_statements import Signed
 
 pytestmark = pytest.mark.slow
 

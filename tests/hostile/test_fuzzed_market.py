@@ -17,7 +17,7 @@ from tests.world.test_asks import bought
 from tests.world.world import World, play
 
 from quorate.errors import QuorateError
-from quorate.model.codec import Value, type_tag
+from quorate.model.serialization.codec import Value, type_tag
 from quorate.model.units import NodeId
 
 OF_THE_MARKET = {

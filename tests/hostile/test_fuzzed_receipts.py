@@ -22,9 +22,9 @@ from quorate.errors import OtherVersion, QuorateError
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.messaging.evidence_verifier import Directory
-from quorate.model.codec import Value
 from quorate.model.outcome import Receipt
-from quorate.model.signed_statements import quoted
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.signed_statements import quoted
 from quorate.model.units import Digest
 from quorate.receipt.parsed_receipt import StepFailed
 from quorate.receipt.trust_assumptions import simulated_list, trust_list

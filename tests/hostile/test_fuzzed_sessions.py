@@ -27,8 +27,8 @@ from tests.world.world import World
 from quorate.errors import SessionFailed
 from quorate.execute.parties.process import attempt
 from quorate.execute.parties.task import PartyRound
-from quorate.model.codec import decode, encode
-from quorate.model.mpc_session import FAULTS, Greeting
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_session import FAULTS, Greeting
 from quorate.mpc.blame import account, blame, records_of
 from quorate.mpc.frames import GREETING, HEAD, TAG_BYTES, Trio, head_of
 from quorate.privacy.tiers.shares.tier import SharesMember

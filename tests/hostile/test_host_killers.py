@@ -22,7 +22,7 @@ from quorate.execute.wasm import settings, wasmtime_engine
 from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.settings import MAX_WASM_STACK_BYTES, STACK_BYTES_MIN
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 pytestmark = [

@@ -11,7 +11,7 @@ from quorate.execute.engine import COMMAND, FULL, LIGHT, Limits, Task
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 pytestmark = [

@@ -17,8 +17,8 @@ from tests.support.long_mode import sample
 from tests.support.share_runs import ends_of, outputs_of, plan_of, signed
 
 from quorate.errors import BadPlan, CouldOverflow, InvalidField, MalformedBytes
-from quorate.model.codec import decode, encode
-from quorate.model.mpc_plan import OPERATIONS, STEPS_MAX, Plan, PlanConstant, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import OPERATIONS, STEPS_MAX, Plan, PlanConstant, PlanInput, PlanStep
+from quorate.model.serialization.codec import decode, encode
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.mpc.plans.reference import evaluate

@@ -17,7 +17,7 @@ from quorate.client.local.local_run import LIMITS_MAX
 from quorate.execute import landlock
 from quorate.execute.sandbox.backend import LANDLOCK_MIN, TRACER, VARIABLE
 from quorate.execute.sandbox.traced_folder import PREFIX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
-from quorate.model.codec import Part, Value
+from quorate.model.serialization.codec import Part, Value
 
 ROWS = {
     "asking": "market.asks.buyer:AskState",
@@ -27,7 +27,7 @@ ROWS = {
     "copy_head": "node.ledger_copies.format:Head",
     "copy_journal": "node.ledger_copies.journal:_Entry",
     "copy_settings": "node.ledger_copies.format:CopySettings",
-    "cosigned": "model.witness_views:CosignedNote",
+    "cosigned": "model.responses.witness_views:CosignedNote",
     "count_hour": "node.roles.requester.job_counters:Sums",
     "data_kept": "node.data_set_store:KeptSet",
     "data_set": "node.data_set_store:ShelvedSet",
@@ -52,7 +52,7 @@ ROWS = {
     "tenant": "access.tenants:Tenant",
     "tenant_day": "node.access.tenant_usage:_Day",
     "text": "products.clauses.agent.text_store:KeptText",
-    "ticket_terms": "model.ticket:TicketTerms",
+    "ticket_terms": "model.payments.ticket:TicketTerms",
     "token": "access.tenants:SavedToken",
 }
 """Each row of these kinds is one packed value of the class. An ended state machine has the kind `ended_KIND`."""

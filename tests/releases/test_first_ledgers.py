@@ -13,7 +13,7 @@ import pytest
 from quorate.legacy.balances import Books
 from quorate.legacy.stores import OldStore
 from quorate.legacy.values import Genesis
-from quorate.model.codec import decode
+from quorate.model.serialization.codec import decode
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 

@@ -22,7 +22,7 @@ from quorate.execute.bytecode.replica import Replica
 from quorate.execute.bytecode.state import State
 from quorate.execute.bytecode.verify import load
 from quorate.model.claim import DeliveryAck
-from quorate.model.codec import decode
+from quorate.model.serialization.codec import decode
 from quorate.node.deployment import localnet
 from quorate.node.roles.requester.views import marked
 

@@ -15,7 +15,7 @@ from tests.support.local_evm import local_evm
 from tests.support.repository import ROOT
 
 from quorate.execute.kinds import KINDS
-from quorate.model.frozen_sentences import OF_DIALS, SENTENCES
+from quorate.model.sentences.frozen_sentences import OF_DIALS, SENTENCES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 

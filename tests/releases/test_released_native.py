@@ -30,9 +30,9 @@ from quorate.execute.native.editions import SECOND_EDITION, require_edition
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.placement import PoolSettings
-from quorate.model.codec import decode
 from quorate.model.job import JobCore
 from quorate.model.program import NATIVE
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.processes

@@ -15,8 +15,8 @@ from quorate.execute.runtimes import known_starters
 from quorate.execute.runtimes import published as published_module
 from quorate.execute.runtimes.published import published
 from quorate.guest import starter
-from quorate.model.codec import decode, encode
 from quorate.model.offer import FUNCTIONS_MAX, FunctionOffer, Offer, prices_of
+from quorate.model.serialization.codec import decode, encode
 from quorate.node.roles.provider import selftest
 from quorate.node.roles.provider.offer_publisher import _able_to
 

@@ -7,8 +7,8 @@ from random import Random
 from tests.world.genesis import identity_of
 
 from quorate.crypto.digests import value_digest
-from quorate.model.identity import DEFAULT_SUITE, PUBLIC_BYTES, KeyBundle
 from quorate.model.network_membership import Joined
+from quorate.model.signing.identity import DEFAULT_SUITE, PUBLIC_BYTES, KeyBundle
 from quorate.model.units import Digest
 
 

@@ -19,17 +19,17 @@ from quorate.crypto.checkpoints import HANDOVER_DOMAIN
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, node_id
 from quorate.ledger.event_log import event_leaf
-from quorate.model.codec import Value, encode, type_tag
-from quorate.model.identity import Suite
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.protocols import NEWEST
-from quorate.model.service import ServiceChanged, ServiceRecord, ServiceSeat
-from quorate.model.service_receipt import MemberWord, RecordProof, ServiceReceipt
-from quorate.model.service_slot import MessageAnswered
-from quorate.model.signature import SALT_BYTES
-from quorate.model.signed_statements import Proven
+from quorate.model.serialization.codec import Value, encode, type_tag
+from quorate.model.services.service import ServiceChanged, ServiceRecord, ServiceSeat
+from quorate.model.services.service_receipt import MemberWord, RecordProof, ServiceReceipt
+from quorate.model.services.service_slot import MessageAnswered
+from quorate.model.services.web import WebHeader, WebReply, WebRequest, sentence
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signature import SALT_BYTES
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.validators import Endorsement, Handover, SeatKeys, ValidatorSeat, ValidatorSet
-from quorate.model.web import WebHeader, WebReply, WebRequest, sentence
 from quorate.receipt.service import encode_service_receipt, service_trust
 
 SEQUENCER, STRANGER = seeded("sequencer"), seeded("stranger")

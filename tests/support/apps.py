@@ -10,9 +10,9 @@ from msgspec.structs import replace
 
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, HeldPieces, Pieces, put_folder, put_release
-from quorate.model.service_release import Release
+from quorate.model.services.service_release import Release
+from quorate.model.services.web import WebHeader, WebRequest
 from quorate.model.units import MIB, Fuel, Millis
-from quorate.model.web import WebHeader, WebRequest
 from quorate.products.services.runtime.machine import AppMachine
 from quorate.products.services.runtime.messages import release_fault
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState

@@ -19,9 +19,9 @@ from quorate.ledger.invariants import check
 from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import State
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode
-from quorate.model.ledger_events import Slashed
+from quorate.model.history.ledger_events import Slashed
 from quorate.model.network import Genesis
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import JobId, NodeId
 

@@ -12,7 +12,7 @@ import zipfile
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 
 if sys.version_info >= (3, 14):
     from compression import zstd

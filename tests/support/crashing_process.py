@@ -26,8 +26,8 @@ from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.api import node_process
 from quorate.errors import QuorateError
 from quorate.execute.pool.pool import WorkerPool
-from quorate.model.codec import decode
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Envelope
 
 ARMED, SEEN, HIT = "crash.armed", "crash.seen", "crash.hit"
 ENTRY = str(Path(__file__))

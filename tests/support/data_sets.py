@@ -9,7 +9,7 @@ from blake3 import blake3
 
 from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest
-from quorate.model.dataset import CHUNK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DataFile, DataSet, chunk_count
 
 PEEK = """(module
   (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))

@@ -23,7 +23,7 @@ from quorate.attestation.policy import EvidencePolicy
 from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.errors import EvidenceRefused
 from quorate.model.attestation import Attestation
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 
 PATH = ROOT / "tests" / "vectors" / "evidence.json"
 

@@ -17,8 +17,8 @@ from tests.support.ssh_lab import write_program
 from quorate.api.endpoints import admission, governance
 from quorate.cli.machines import managed_machines
 from quorate.cli.terminal import foreground
-from quorate.model.admission_views import InvitationOrder, MemberView, NewInvitation
-from quorate.model.governance_views import GovernorsView, GovernorView
+from quorate.model.responses.admission_views import InvitationOrder, MemberView, NewInvitation
+from quorate.model.responses.governance_views import GovernorsView, GovernorView
 
 SSH = r"""#!/bin/sh
 echo "$*" >> "$MACHINES/ssh.log"

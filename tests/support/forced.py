@@ -9,9 +9,9 @@ from tests.support.job_town import Play
 
 from quorate.jobs.requester.statements import list_own_statements
 from quorate.model.claim import Opening
-from quorate.model.codec import decode
-from quorate.model.ledger_events import WindowsOpened
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import CloseForced, ForceCommit, ForceReveal, ForceRound
 from quorate.model.units import NodeId
 

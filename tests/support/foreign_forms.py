@@ -30,8 +30,8 @@ from tests.support.byte_surgery import (
 )
 from tests.support.value_types import Field, fields_of, least, most, solid
 
-from quorate.model.cbor_layout import later_fields
-from quorate.model.codec import DEPTH_MAX, Value, encode, type_tag
+from quorate.model.serialization.cbor_layout import later_fields
+from quorate.model.serialization.codec import DEPTH_MAX, Value, encode, type_tag
 from quorate.model.units import AMOUNT_MAX
 
 ENCODING = "encoding"

@@ -65,7 +65,7 @@ def _move_in(folder: str, environment: dict[str, str]) -> None:
 def _prepare() -> None:
     """Does once what each node would do at its first job. That is half of its work in a short test."""
     from quorate.crypto import ristretto
-    from quorate.model.codec import Value, prepare
+    from quorate.model.serialization.codec import Value, prepare
 
     for name in LATE_IMPORTS:
         importlib.import_module(name)

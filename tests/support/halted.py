@@ -15,10 +15,10 @@ from quorate.market.matching import Match, match
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, Brief, Started
 from quorate.model.claim import Commit, Delivery, Opening
-from quorate.model.codec import encode
 from quorate.model.demands import Timeouts
 from quorate.model.effects import Post
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import Millis, NodeId
 

@@ -37,24 +37,24 @@ from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.messaging.evidence_verifier import Directory
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.claim import Commit
-from quorate.model.codec import decode, encode
-from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import Job, JobLimits
-from quorate.model.live_log import StreamName
-from quorate.model.monitoring_views import JobChange
 from quorate.model.network import Caps, Checkpoint, Genesis, Windows
 from quorate.model.offer import Offer, prices_of
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.protocols import NEWEST
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.responses.monitoring_views import JobChange
+from quorate.model.responses.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
+from quorate.model.runs.live_log import StreamName
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import KeyBundle, Suite
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.submission import Accepted, Await, Draws, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.submission import Draw as DrawOfOne
 from quorate.model.transaction import Standing, StandingEntry
-from quorate.model.trap import RunStatus
 from quorate.model.units import MIB, Digest, Fuel, JobId, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally
-from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, Quote
 from quorate.node.access.authentication import Authenticator
 from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState

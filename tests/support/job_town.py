@@ -42,21 +42,21 @@ from quorate.market.offer_book import Book
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, CancelAck, CancelOrder, Started
 from quorate.model.claim import ClaimBody, Commit, Delivery, Opening, RoundClose, Vote
-from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.effects import Effect, Fetch, Post, Send
-from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
+from quorate.model.job_parts.resources import PLAIN
 from quorate.model.network import Caps, Genesis, Joining, Windows
 from quorate.model.offer import Offer, prices_of
 from quorate.model.outcome import Receipt
-from quorate.model.output import Log, Output
 from quorate.model.program import Program
 from quorate.model.protocols import NEWEST
-from quorate.model.resources import PLAIN
+from quorate.model.runs.output import Log, Output
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
 from quorate.model.settlement import Settlement
-from quorate.model.signature import SALT_BYTES
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signature import SALT_BYTES
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import CloseForced, OpenEscrow, PostOffer
 from quorate.model.units import MIB, Digest, JobId, Millis, NodeId
 from quorate.privacy.tiers.sealed import input_info

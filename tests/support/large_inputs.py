@@ -5,8 +5,8 @@ from pathlib import Path
 import msgspec
 
 from quorate.execute.engine import Task
-from quorate.model.dataset import DataFile, DataSet
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import DataFile, DataSet
+from quorate.model.runs.large_files import LocalFile
 
 
 def with_local_files(task: Task, folder: Path, contents: dict[str, bytes]) -> Task:

@@ -11,8 +11,8 @@ from tests.support.values import made
 from quorate.crypto.digests import value_digest
 from quorate.market.asks.buyer import wanted_of
 from quorate.model.buying import FIRM, Buy
+from quorate.model.market.request_for_offers import Ask
 from quorate.model.offer import prices_of
-from quorate.model.request_for_offers import Ask
 from quorate.model.transaction import OpenEscrow
 
 HOLDS_MS = 60_000

@@ -18,12 +18,12 @@ from quorate.ledger.blocks import Reply
 from quorate.ledger.contracts import compute_epoch, get_balance
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.claim import ClaimBody, Vote
-from quorate.model.codec import decode, encode
-from quorate.model.contract import ID_BYTES, Contract, Deployment, FunctionSignature
-from quorate.model.contract_call import Balance, CallOutcome, ContractCall, ContractTransfer
+from quorate.model.contracts.contract import ID_BYTES, Contract, Deployment, FunctionSignature
+from quorate.model.contracts.contract_call import Balance, CallOutcome, ContractCall, ContractTransfer
 from quorate.model.job import Job
-from quorate.model.output import Output
 from quorate.model.program import Program
+from quorate.model.runs.output import Output
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Deploy, DrawPanel, OpenEscrow, Settle
 from quorate.model.units import Digest

@@ -14,9 +14,9 @@ from tests.support.ledger_world import World
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.channels import channel_id
-from quorate.model.channel import ChannelDrawn, DrawChannel, OpenChannel, Voucher
-from quorate.model.codec import Value, decode
-from quorate.model.signed_statements import Signed
+from quorate.model.payments.channel import ChannelDrawn, DrawChannel, OpenChannel, Voucher
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.signing.signed_statements import Signed
 
 _NONCES = count()
 

@@ -11,9 +11,9 @@ from quorate.ledger.blocks import Reply
 from quorate.ledger.jury import preview_dispute
 from quorate.market.juries import without_wishes
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode
 from quorate.model.dispute import Case
 from quorate.model.job import Job
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import OpenEscrow
 
 CAPABLE = ("bytecode:contract", "wasm:pure", "tier:light")

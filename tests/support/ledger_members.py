@@ -8,7 +8,7 @@ from tests.support.ledger_world import World
 from tests.support.values import made
 
 from quorate.crypto.signing import Identity
-from quorate.model.governance import Appointment, Approve, Motion, Propose
+from quorate.model.networks.governance import Appointment, Approve, Motion, Propose
 from quorate.model.transaction import DepositStake, Register, Remove, TakeStake
 from quorate.model.units import HOUR_MS
 

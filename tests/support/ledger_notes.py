@@ -11,10 +11,10 @@ from tests.support.ledger_world import Deal, World, seeded
 
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
-from quorate.model.codec import decode
 from quorate.model.job import Job
-from quorate.model.note import AddNote, NoteKind, SpendNote
-from quorate.model.ticket import AMOUNTS_MICRO
+from quorate.model.payments.note import AddNote, NoteKind, SpendNote
+from quorate.model.payments.ticket import AMOUNTS_MICRO
+from quorate.model.serialization.codec import decode
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.verify.stark import notes
 from quorate.verify.stark.system import shipped

@@ -13,11 +13,11 @@ from quorate.execute.contracts.outcomes import arguments_value
 from quorate.language.declaration import contract_of
 from quorate.market.pricing import job_price_at_most
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode, encode
+from quorate.model.contracts.stark import CYCLES_MAX
 from quorate.model.demands import Proof
 from quorate.model.job import Job
 from quorate.model.offer import prices_of
-from quorate.model.stark import CYCLES_MAX
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import CheckProof, OpenEscrow, ProofFiles
 from quorate.model.units import NodeId
 from quorate.verify.proved_claims import ProvedClaim

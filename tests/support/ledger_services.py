@@ -16,11 +16,11 @@ from quorate.crypto.wrapping import SealKey
 from quorate.hosting.keys import SlotKey
 from quorate.ledger import invariants
 from quorate.ledger.services import service_id
-from quorate.model.codec import Value
 from quorate.model.offer import HostingOffer
-from quorate.model.service import ChangeService, NameLeader, OpenService, ServiceRecord, ServiceTerms
-from quorate.model.service_bill import PostBill, ServiceBill
-from quorate.model.service_slot import (
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import ChangeService, NameLeader, OpenService, ServiceRecord, ServiceTerms
+from quorate.model.services.service_bill import PostBill, ServiceBill
+from quorate.model.services.service_slot import (
     AgreedSlot,
     Milestone,
     SeatSignature,

@@ -13,7 +13,15 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.tickets import ticket_message
 from quorate.messaging.signed_transactions import nameless_account
-from quorate.model.ticket import AMOUNTS_MICRO, EPOCH_MS, MODULUS_BYTES, BuyTicket, RedeemTicket, SignTicket, TicketKey
+from quorate.model.payments.ticket import (
+    AMOUNTS_MICRO,
+    EPOCH_MS,
+    MODULUS_BYTES,
+    BuyTicket,
+    RedeemTicket,
+    SignTicket,
+    TicketKey,
+)
 from quorate.model.units import HOUR_MS
 
 AMOUNT = AMOUNTS_MICRO[0]

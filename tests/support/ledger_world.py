@@ -36,17 +36,17 @@ from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import ClaimBody, Commit, DeliveryAck, Opening, RoundAbort, RoundClose, Vote
-from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.demands import Proof, Timeouts
-from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore, JobLimits
+from quorate.model.job_parts.resources import PLAIN
 from quorate.model.network import Caps, Genesis, Joining, Windows
 from quorate.model.offer import Offer, Prices, prices_of
 from quorate.model.program import Program
 from quorate.model.protocols import NEWEST
-from quorate.model.resources import PLAIN
-from quorate.model.signature import SALT_BYTES, Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signature import SALT_BYTES, Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Cancel, ForceCommit, ForceReveal, ForceRound, OpenEscrow, PostOffer, Settle
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.verify.claims import commit_digest

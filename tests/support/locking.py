@@ -13,7 +13,7 @@ from tests.support.wheels import wheel
 from quorate.environments.conda import locking
 from quorate.environments.conda.needs import CondaLock
 from quorate.environments.version_options import UnmetPin, VersionOptions
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import read_script
 from quorate.scripts.steps.job_packages import JobNeeds

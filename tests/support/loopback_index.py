@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.wheel_lock import Wheel
 
 
 def built(name: str, members: dict | None = None, tag: str = "py3-none-any") -> tuple[Wheel, bytes]:

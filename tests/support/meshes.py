@@ -20,7 +20,7 @@ from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.reliable_stream import NAME_BYTES, Stream
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.signing import Identity
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import Digest, NodeId
 from quorate.ports import Transport
 

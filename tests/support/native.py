@@ -17,8 +17,8 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.native.store import NativeStore
 from quorate.model.program import NATIVE
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE, RunFile
 
 STORE = NativeStore(SHELF.folder / "native")
 

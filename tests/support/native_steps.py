@@ -14,10 +14,10 @@ from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.program import NO_PACKAGES, native_program
 from quorate.guest.starter import RECORD
-from quorate.model.codec import encode
-from quorate.model.run_settings import SETTINGS_FILE, RunSettings, Step
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings, Step
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.codec import encode
 
 KINDS = {".py": "python", ".R": "r", ".Rmd": "r_markdown", ".ipynb": "r_notebook", ".sh": "shell", "": "make"}
 SETTINGS = {

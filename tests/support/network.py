@@ -35,11 +35,11 @@ from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.home.config import load_config, load_genesis
-from quorate.model.addresses import parse_endpoint
 from quorate.model.network import SCORE_AT_START, Windows
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.outcome import Outcome
+from quorate.model.responses.views import JobView
 from quorate.model.units import Digest, JobId, Millis, NodeId
-from quorate.model.views import JobView
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import AS_BEFORE, Switches
 from quorate.node.deployment.new_network import EPOCH_MS, Founding, create_whole

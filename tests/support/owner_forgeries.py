@@ -17,12 +17,12 @@ from quorate.crypto.commitments import commit_input, input_opening
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.ownership_proof import OwnershipKey, OwnershipStatement, prove
 from quorate.crypto.signing import Identity
-from quorate.model.codec import decode, encode
-from quorate.model.identity import Suite
 from quorate.model.job import Job
-from quorate.model.mpc_owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent
-from quorate.model.mpc_plan import Plan, PlanStep
+from quorate.model.job_parts.mpc_plan import Plan, PlanStep
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent
+from quorate.model.signing.identity import Suite
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket

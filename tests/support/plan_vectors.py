@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from tests.support.repository import ROOT
 
 from quorate.errors import BadPlan
-from quorate.model.codec import encode
-from quorate.model.mpc_plan import OPERATIONS, Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
+from quorate.model.job_parts.mpc_plan import OPERATIONS, Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
+from quorate.model.serialization.codec import encode
 from quorate.mpc.plans.checker import _OPERATIONS, check
 from quorate.mpc.plans.cost import cost_of
 

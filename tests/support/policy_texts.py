@@ -7,8 +7,8 @@ from functools import cache
 from random import Random
 
 from quorate.crypto.signing import Identity
-from quorate.model.grant import did_of
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
+from quorate.model.users.grant import did_of
 from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, SignedText, sign
 from quorate.texts.strict_parsers import time_text
 

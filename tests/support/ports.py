@@ -6,7 +6,7 @@ import contextlib
 import socket
 from collections.abc import Iterable, Iterator
 
-from quorate.model.addresses import parse_endpoint
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.listen_addresses import LOOPBACK, kept_or_free
 
 

@@ -22,7 +22,7 @@ import msgspec
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.language.host import Argument, Call
-from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.contracts.stark import StarkProof, StarkStatement
 from quorate.verify.stark import wire
 from quorate.verify.stark.system import VERIFY_FUEL, VERIFY_MEMORY_BYTES, Hidden, ProofTerms, shipped
 

@@ -19,11 +19,11 @@ from tests.world.world import World, play
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
-from quorate.model.identity import Suite
 from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST, OLDEST
-from quorate.model.signed_statements import Signed
-from quorate.model.upgrade_views import UpgradeOrder
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.node.peer_versions import Releases
 from quorate.receipt.verify import to_json
 

@@ -17,10 +17,10 @@ from quorate.language.host import CallEnd, CallStatus
 from quorate.language.opcodes import Trap
 from quorate.language.state import ContractState
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import encode
-from quorate.model.stark import CYCLES_MAX
+from quorate.model.contracts.stark import CYCLES_MAX
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import ProofFiles
-from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.verify.proved_claims import ProvedClaim, decode_proof, prove_claim

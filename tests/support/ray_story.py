@@ -25,8 +25,8 @@ from quorate.execute.cluster.engine import RayEngine
 from quorate.execute.engine import COMMAND, FUEL_MAX, Batch, Limits, Task
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import NO_WORKSPACE
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE
 
 PATIENCE_S = 240
 

@@ -16,10 +16,10 @@ from tests.support.values import TRUST, quorum, rerun
 from quorate.crypto import merkle
 from quorate.crypto.signing import Identity, node_id
 from quorate.ledger.event_log import event_leaf
-from quorate.model.codec import Value, decode, encode
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt, RoundRecord
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.receipt.parsed_receipt import list_signed_parts
 
 V = TypeVar("V", bound=Value)

@@ -40,20 +40,20 @@ from quorate.crypto.signing import _statement
 from quorate.errors import QuorateError
 from quorate.execute.functions.task import function_program
 from quorate.language.assembler import assemble
-from quorate.model.channel import Voucher
-from quorate.model.codec import decode, encode
-from quorate.model.dataset import DataUse
 from quorate.model.demands import ProofMethod
-from quorate.model.identity import Suite
-from quorate.model.job_labels import Cause, JobLabels
-from quorate.model.key_recovery import KeysReplaced
-from quorate.model.model_split import READABLE, SplitTerms, split_lines
+from quorate.model.job_parts.dataset import DataUse
+from quorate.model.job_parts.job_labels import Cause, JobLabels
+from quorate.model.job_parts.model_split import READABLE, SplitTerms, split_lines
+from quorate.model.job_parts.resources import asked
 from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
-from quorate.model.resources import asked
-from quorate.model.signed_statements import Signed
-from quorate.model.tensors import TENSORS
+from quorate.model.payments.channel import Voucher
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Expire
+from quorate.model.users.key_recovery import KeysReplaced
 from quorate.receipt.parsed_receipt import ParsedReceipt, list_signed_parts
 from quorate.receipt.verify import STEPS, to_json
 from quorate.verify.methods import choose_proof

@@ -36,7 +36,7 @@ def main(home: Path) -> None:
     SourceFileLoader.get_code = reworded_code
     from tests.support.frozen_receipts import RELEASE, changed_verdicts
 
-    from quorate.model.sentence_wording import SHOWN
+    from quorate.model.sentences.sentence_wording import SHOWN
     from quorate.receipt.verify import check_json
     from quorate.texts import cel
 

@@ -18,7 +18,7 @@ from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.api import node_process
 from quorate.execute.parties.process import attempt
-from quorate.model.codec import type_tag
+from quorate.model.serialization.codec import type_tag
 from quorate.node import wiring
 from quorate.node.roles.provider.role import Provider
 from quorate.products.shares.node import engine

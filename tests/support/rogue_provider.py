@@ -23,11 +23,11 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.statements import build_own_claim
 from quorate.messaging.envelopes import Message
 from quorate.model.claim import Commit, Opening
-from quorate.model.codec import decode, encode
 from quorate.model.effects import Post, Send
-from quorate.model.tensors import Tensors
+from quorate.model.runs.tensors import Tensors
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import Equivocation
-from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.node import wiring
 from quorate.node.loop_turn import Turn

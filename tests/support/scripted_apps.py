@@ -28,8 +28,8 @@ from tests.world.apps import FUEL, WorldApp
 from tests.world.hosts import WorldService
 
 from quorate.hosting.merkle_dag import Pieces, put_folder, read_file, walk_files
-from quorate.model.service_release import EDITION, RUN_MS_DEFAULT, Release
-from quorate.model.web import sentence
+from quorate.model.services.service_release import EDITION, RUN_MS_DEFAULT, Release
+from quorate.model.services.web import sentence
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
 NATIVE: dict[str, Any] = {

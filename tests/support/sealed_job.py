@@ -18,9 +18,9 @@ from quorate.crypto.sealing import result_tag, seal_to
 from quorate.crypto.signing import Identity
 from quorate.crypto.vault import Vault, grant_key
 from quorate.crypto.wrapping import SealKey, wrap
-from quorate.model.codec import encode
-from quorate.model.identity import DEFAULT_SUITE
-from quorate.model.output import Output
+from quorate.model.runs.output import Output
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.privacy.tiers.sealed import input_info, output_info
 

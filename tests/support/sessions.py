@@ -12,8 +12,8 @@ from tests.support.share_liars import LIARS, Liar, wrong_result
 from quorate.client.draft import Draft
 from quorate.execute.parties.process import attempt
 from quorate.execute.parties.task import PartyEnded, PartyRound, RunParty
-from quorate.model.codec import decode
-from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.serialization.codec import decode
 from quorate.mpc.faults import Abort
 from quorate.mpc.frames import GREETING, head_of
 from quorate.mpc.plans.checker import check

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.mpc import field
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.circuit import PRIMES

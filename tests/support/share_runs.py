@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 
 from quorate.crypto.digests import digest
-from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
 from quorate.mpc import dealer, local_parties
 from quorate.mpc.plans.arrays import constant_of
 from quorate.mpc.rounds import Exchange

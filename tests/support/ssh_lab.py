@@ -20,7 +20,7 @@ from uv import find_uv_bin
 from quorate.cli.ssh.release_wheel import Release
 from quorate.execute.native.install import list_root_files
 from quorate.execute.packages.file_store import PackageFiles
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 
 USER_ID = 54321
 SSHD = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")

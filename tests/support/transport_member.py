@@ -28,8 +28,8 @@ from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.crypto.pair_keys import PairKeys
 from quorate.crypto.signing import Identity
 from quorate.errors import QuorateError
-from quorate.model.discovery import WANTED
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.market.discovery import WANTED
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import MIB, NodeId
 from quorate.node.range_requests import DEPTH, PeerRanges
 

@@ -21,31 +21,31 @@ from tests.support.byte_surgery import canonical
 
 import quorate
 from quorate.crypto.signing import Identity
-from quorate.model.cbor_layout import described
-from quorate.model.codec import VERSION, Value, type_tag
-from quorate.model.contract import Contract, FunctionSignature, Parameter
-from quorate.model.contract_call import Balance, CallArgument, CallOutcome, ContractCall
-from quorate.model.contract_declaration import Declaration
-from quorate.model.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
+from quorate.model.contracts.contract import Contract, FunctionSignature, Parameter
+from quorate.model.contracts.contract_call import Balance, CallArgument, CallOutcome, ContractCall
+from quorate.model.contracts.contract_declaration import Declaration
 from quorate.model.demands import Proof
-from quorate.model.environment_lock import CondaPackage
-from quorate.model.identity import KeyBundle, Suite
 from quorate.model.job import ARRAY_FUEL_MAX, ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, InputPart, Job, JobCore
-from quorate.model.job_labels import Cause
-from quorate.model.large_files import LargeFiles
-from quorate.model.model_split import SplitTerms
-from quorate.model.mpc_owners import Consent, DataOwner, OwnersProposal
+from quorate.model.job_parts.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
+from quorate.model.job_parts.job_labels import Cause
+from quorate.model.job_parts.model_split import SplitTerms
+from quorate.model.locks.environment_lock import CondaPackage
+from quorate.model.locks.source_lock import PackageBuild, SourceArchive, SourceLock
+from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.network import Genesis
 from quorate.model.offer import PRICED_ROWS, Prices
 from quorate.model.program import Program
-from quorate.model.run_settings import RunSettings
-from quorate.model.service_release import Release
-from quorate.model.signature import Signature
-from quorate.model.source_lock import PackageBuild, SourceArchive, SourceLock
-from quorate.model.tensors import Tensor
+from quorate.model.runs.large_files import LargeFiles
+from quorate.model.runs.run_settings import RunSettings
+from quorate.model.runs.tensors import Tensor
+from quorate.model.runs.workspace import RunFile, Workspace
+from quorate.model.serialization.cbor_layout import described
+from quorate.model.serialization.codec import VERSION, Value, type_tag
+from quorate.model.services.service_release import Release
+from quorate.model.shares.mpc_owners import Consent, DataOwner, OwnersProposal
+from quorate.model.signing.identity import KeyBundle, Suite
+from quorate.model.signing.signature import Signature
 from quorate.model.units import MicroCredits
-from quorate.model.wheel_lock import Wheel
-from quorate.model.workspace import RunFile, Workspace
 
 Path = tuple[str | int, ...]
 LIST_ENTRIES = 2

@@ -14,12 +14,12 @@ from tests.support.value_types import least_sample
 
 from quorate.crypto.signing import node_id
 from quorate.model.demands import Demands, Proof
-from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
 from quorate.model.network import CHANNEL_WINDOW_MS, TERM_MS, Genesis, GenesisAccount
 from quorate.model.offer import Offer
 from quorate.model.program import Program
 from quorate.model.protocols import NEWEST
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import MicroCredits
 
 V = TypeVar("V", bound=msgspec.Struct)

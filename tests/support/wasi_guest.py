@@ -19,8 +19,8 @@ from quorate.execute.wasm.wasi.paths import CREATE, FOLLOW, TRUNCATE
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
 from quorate.model.program import GIVEN
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import NO_WORKSPACE, RunFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 
 ROOT = 3
 MEMORY_BYTES = 4 << 20

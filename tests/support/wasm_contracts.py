@@ -13,8 +13,8 @@ from quorate.execute.contract_wasm.engine import ContractEngine, WasmContract
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language.host import Argument, Call, CallEnd, Context
 from quorate.language.state import ContractState
-from quorate.model.contract import FunctionSignature, Parameter
-from quorate.model.contract_declaration import Declaration
+from quorate.model.contracts.contract import FunctionSignature, Parameter
+from quorate.model.contracts.contract_declaration import Declaration
 from quorate.model.units import MIB
 
 SELF, SENDER = b"\xaa" * 16, b"\xbb" * 16

@@ -26,9 +26,9 @@ from quorate.market.matching import Scores
 from quorate.market.offer_book import Listing
 from quorate.messaging.envelopes import BatchSignatures, EnvelopeCodec
 from quorate.messaging.evidence_verifier import Directory
-from quorate.model.codec import decode
-from quorate.model.output import Output
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 from quorate.privacy.tier import SealedJob
 from quorate.privacy.tiers.sealed import input_info, output_info

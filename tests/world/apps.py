@@ -14,9 +14,9 @@ from random import Random
 
 from quorate.hosting.chunked_bodies import read_body
 from quorate.hosting.merkle_dag import Pieces, put_folder, read_file, walk_files
-from quorate.model.service_release import Release
+from quorate.model.services.service_release import Release
+from quorate.model.services.web import WebHeader, WebReply, sentence
 from quorate.model.units import Digest
-from quorate.model.web import WebHeader, WebReply, sentence
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 
 FUEL = 1_000_000

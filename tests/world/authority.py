@@ -16,8 +16,8 @@ from quorate.api.endpoints.admission import AUTHORITY
 from quorate.crypto.signing import Identity
 from quorate.crypto.tls_certificates import AUTHORITY_MS, Authority, Lifetime, TlsKey
 from quorate.errors import NoNetwork
-from quorate.model.admission import MemberRole, Welcome
-from quorate.model.identity import Suite
+from quorate.model.networks.admission import MemberRole, Welcome
+from quorate.model.signing.identity import Suite
 from quorate.model.units import Millis
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through

@@ -10,10 +10,10 @@ from quorate.execute.contracts.outcomes import arguments_of, context_of, ended, 
 from quorate.execute.engine import Execution, Limits, Task
 from quorate.execute.kinds.contract import empty_world
 from quorate.language.host import Call
-from quorate.model.codec import decode
-from quorate.model.contract_call import CallWorld
+from quorate.model.contracts.contract_call import CallWorld
 from quorate.model.job import Job
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
 
 INTERPRETER = reference_engine()

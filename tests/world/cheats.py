@@ -15,8 +15,8 @@ from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRefuted, with_round, with_slot
 from quorate.messaging.envelopes import Message
 from quorate.model.claim import Delivery, DeliveryAck, RoundClose
-from quorate.model.codec import Value, decode
 from quorate.model.effects import Effect, Post, Send
+from quorate.model.serialization.codec import Value, decode
 from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn

@@ -22,12 +22,12 @@ from quorate.ledger.invariants import list_violations
 from quorate.ledger.state import RETAIN_MS
 from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode, type_tag_in
 from quorate.model.demands import Proof
-from quorate.model.ledger_events import Slashed
+from quorate.model.history.ledger_events import Slashed
 from quorate.model.network import Genesis
+from quorate.model.serialization.codec import decode, type_tag_in
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Envelope
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.ports import Row

@@ -24,12 +24,12 @@ from quorate.execute.engine import Execution, Task
 from quorate.execute.models.selftest import SQUARE
 from quorate.execute.models.split.worker_messages import TailNeeds
 from quorate.execute.models.task import RUNS_MODELS
-from quorate.model.codec import encode
 from quorate.model.demands import ProofMethod
-from quorate.model.model_split import SplitTerms
+from quorate.model.job_parts.model_split import SplitTerms
 from quorate.model.offer import Offer, TierPrice
-from quorate.model.tensors import TENSORS, Tensor, Tensors
-from quorate.model.trap import RunStatus
+from quorate.model.runs.tensors import TENSORS, Tensor, Tensors
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import encode
 from quorate.node.ports import Ports
 
 

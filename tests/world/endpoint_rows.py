@@ -25,27 +25,27 @@ from quorate.client.recovery.secret_shares import replacing_order
 from quorate.crypto.digests import blob_digest
 from quorate.language.assembler import assemble
 from quorate.messaging.signed_transactions import own_registration, signed_order
-from quorate.model.access import JoinTenant, SignInOrder
-from quorate.model.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
-from quorate.model.admission_views import InvitationOrder, RemovalOrder
-from quorate.model.anchor import Anchor
-from quorate.model.audit_views import DeletionOrder, RerunOrder
-from quorate.model.case_views import RewindOrder, TakeoverOrder, TextOrder
-from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.model.enclave import EvidenceOrder
-from quorate.model.friends import FriendOrder, Repayment
-from quorate.model.governance_views import AppointmentOrder, ApprovalOrder, TreasuryOrder
-from quorate.model.history_pin import HistoryClaim
-from quorate.model.key_recovery import HoldShares, RecoveryPlan, ReplaceKeys
-from quorate.model.money import MoneyOrder
-from quorate.model.policy_views import FactsWanted, PolicyText, PolicyTrial
-from quorate.model.preemption import ReservationOrder, ReservationWish
-from quorate.model.service_traffic import TrafficExport
+from quorate.model.history.anchor import Anchor
+from quorate.model.history.history_pin import HistoryClaim
+from quorate.model.market.friends import FriendOrder, Repayment
+from quorate.model.market.preemption import ReservationOrder, ReservationWish
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.payments.ticket import TicketTerms
+from quorate.model.responses.access_views import TenantInvitationOrder, TenantOrder, TokenOrder
+from quorate.model.responses.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.responses.audit_views import DeletionOrder, RerunOrder
+from quorate.model.responses.case_views import RewindOrder, TakeoverOrder, TextOrder
+from quorate.model.responses.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
+from quorate.model.responses.governance_views import AppointmentOrder, ApprovalOrder, TreasuryOrder
+from quorate.model.responses.policy_views import FactsWanted, PolicyText, PolicyTrial
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.responses.views import Ids
+from quorate.model.services.service_traffic import TrafficExport
 from quorate.model.submission import Await, JobIds
-from quorate.model.ticket import TicketTerms
 from quorate.model.units import HOUR_MS
-from quorate.model.upgrade_views import UpgradeOrder
-from quorate.model.views import Ids
+from quorate.model.users.access import JoinTenant, SignInOrder
+from quorate.model.users.key_recovery import HoldShares, RecoveryPlan, ReplaceKeys
 from quorate.products.clauses.api import logs
 from quorate.products.services.client.hosting_options import HostingWish
 

@@ -14,7 +14,7 @@ from tests.world.checks import must
 
 from quorate.crypto.digests import digest
 from quorate.ledger.validator_set import vote_address
-from quorate.model.consensus_port_types import Agreed, Extension, Proposal
+from quorate.model.nodes.consensus_port_types import Agreed, Extension, Proposal
 from quorate.node.node import Node
 from quorate.ports import Application
 

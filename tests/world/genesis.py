@@ -15,11 +15,11 @@ from quorate.crypto.digests import digest
 from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.signing import Identity
 from quorate.crypto.threshold_coin import public_key
-from quorate.model.identity import Suite
 from quorate.model.job import JobLimits
 from quorate.model.network import CHANNEL_WINDOW_MS, Caps, Genesis, GenesisAccount, Joining, Windows
 from quorate.model.offer import Offer, TierPrice, prices_of
 from quorate.model.protocols import NEWEST
+from quorate.model.signing.identity import Suite
 from quorate.model.units import DAY_MS, MIB, Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
 from quorate.node.roles.provider.selftest import OFFER_VALID_MS

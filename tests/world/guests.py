@@ -20,12 +20,12 @@ from tests.world.weather import Weather
 from quorate.crypto.sealing import public_result_tag
 from quorate.execute.engine import CONTRACT, Batch, Execution, Glimpse, RunEnd, Tail, Task
 from quorate.execute.functions.task import FunctionTask
-from quorate.model.codec import encode
-from quorate.model.dataset import block_count
-from quorate.model.output import Output
-from quorate.model.trap import RunStatus
+from quorate.model.job_parts.dataset import block_count
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RESUME_FILE, RunFile
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest
-from quorate.model.workspace import RESUME_FILE, RunFile
 
 PROGRAM = Path(__file__).parents[2] / "examples" / "guests" / "reverse.wasm"
 SLOTS = 4

@@ -26,15 +26,15 @@ from quorate.hosting.head_chain import is_agreed, is_leaf, message_id
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode
 from quorate.model.protocols import RULES
-from quorate.model.service import OpenService, ServiceRecord, ServiceTerms
-from quorate.model.service_admin_calls import AskOrdered, MessageDone, PiecesGiven, PiecesLacking
-from quorate.model.service_release import Release, ReleaseOrder
-from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed
-from quorate.model.service_slot import MessageAnswered, ServiceMessage
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.services.service import OpenService, ServiceRecord, ServiceTerms
+from quorate.model.services.service_admin_calls import AskOrdered, MessageDone, PiecesGiven, PiecesLacking
+from quorate.model.services.service_release import Release, ReleaseOrder
+from quorate.model.services.service_replication import MessageRefused, MessageSent, MessageServed
+from quorate.model.services.service_slot import MessageAnswered, ServiceMessage
+from quorate.model.services.web import WebReply, WebRequest
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
-from quorate.model.web import WebReply, WebRequest
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService

@@ -13,7 +13,7 @@ from tests.world.weather import Weather
 from tests.world.world import World, play
 
 from quorate.crypto.signing import Identity
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import NodeId
 
 KEEPERS_READY_S = 5

@@ -18,11 +18,11 @@ from quorate.execute.engine import Execution, Task
 from quorate.jobs.member import lease
 from quorate.jobs.member.statements import build_own_claim
 from quorate.model.claim import Commit, Delivery, Opening
-from quorate.model.codec import Value, encode
 from quorate.model.effects import Effect, Post, Send
-from quorate.model.signed_statements import Signed
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import Value, encode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import AskOffer, Equivocation, ForceCommit, ForceReveal, ForceRound
-from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.role import MessageHandler

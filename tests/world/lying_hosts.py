@@ -8,11 +8,11 @@ from typing import Any, ClassVar
 from msgspec.structs import replace
 
 from quorate.crypto.digests import digest, value_digest
-from quorate.model.codec import Value
-from quorate.model.service_replication import LeaderDoubted, MessageServed, SlotOpened, SlotRan, VowGiven
-from quorate.model.service_slot import MessageSlot, SeatSignature, SignedLead, SignedVow, SlotLead
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service_replication import LeaderDoubted, MessageServed, SlotOpened, SlotRan, VowGiven
+from quorate.model.services.service_slot import MessageSlot, SeatSignature, SignedLead, SignedVow, SlotLead
+from quorate.model.services.web import WebRequest, sentence
 from quorate.model.units import NodeId
-from quorate.model.web import WebRequest, sentence
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import Role

@@ -19,9 +19,9 @@ from tests.world.hosts import WorldService, opened, visit
 from tests.world.world import World
 
 from quorate.hosting.merkle_dag import read_file, walk_files
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import WebReply
 from quorate.model.units import NodeId
-from quorate.model.web import WebReply
 from quorate.products.services.node.proxy.backend import NetworkBackend
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.slot_execution import UNDONE

@@ -20,8 +20,8 @@ from quorate.adapters.disk_folder import DiskFolder
 from quorate.api.endpoints import OWNER, Endpoint
 from quorate.crypto.signing import Identity
 from quorate.errors import NoNetwork
-from quorate.model.case_views import CaseView, EventEffect, TextView
-from quorate.model.grant import did_of
+from quorate.model.responses.case_views import CaseView, EventEffect, TextView
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.wiring import Agent
 from quorate.products.clauses.client.clauses import Clauses

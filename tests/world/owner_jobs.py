@@ -14,8 +14,8 @@ from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.errors import OwnersMissing
-from quorate.model.grant import did_of
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
+from quorate.model.users.grant import did_of
 from quorate.products.shares.client.owners import propose
 from quorate.products.shares.client.owners.gather import Gathered, Gatherer
 from quorate.products.shares.client.owners.join import Joiner

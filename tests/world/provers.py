@@ -9,8 +9,8 @@ from tests.support.proved_jobs import PRICES, claim_of, other_result, too_long, 
 
 from quorate.execute.engine import Execution
 from quorate.model.claim import ClaimBody
+from quorate.model.runs.trap import RunStatus
 from quorate.model.transaction import ProofFiles
-from quorate.model.trap import RunStatus
 from quorate.model.units import NodeId
 from quorate.verify.proved_claims import ProvedClaim
 

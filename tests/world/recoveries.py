@@ -9,7 +9,7 @@ from tests.world.world import World
 from quorate.client.recovery.secret_shares import code_of
 from quorate.client.recovery.steps import KeyRecovery
 from quorate.crypto.vault import Vault
-from quorate.model.key_recovery import GivenShare
+from quorate.model.users.key_recovery import GivenShare
 
 
 async def device(world: World, name: str, tenant: str = "research") -> Person:

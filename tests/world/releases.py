@@ -8,7 +8,7 @@ from typing import Any
 from tests.support.values import made
 
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
-from quorate.model.service_release import Release
+from quorate.model.services.service_release import Release
 from quorate.products.services.client.release_builder import PackedRelease
 
 

@@ -9,7 +9,7 @@ from tests.world.world import World
 
 from quorate.client.draft import Draft
 from quorate.jobs.requester.state import JobState
-from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
 from quorate.model.units import JobId
 from quorate.products.shares.client.drafts import draft_of
 

@@ -17,7 +17,7 @@ from quorate.client.client import Client
 from quorate.client.connection import HttpAnswer
 from quorate.client.teams.tenant_join import ask_to_join
 from quorate.crypto.signing import Identity
-from quorate.model.access_views import Quotas, RoleName, SessionView
+from quorate.model.responses.access_views import Quotas, RoleName, SessionView
 
 CREDITS_MICRO = 1_000_000
 

@@ -20,11 +20,11 @@ from tests.world.world import Story, World, play
 from quorate import errors
 from quorate.adapters.transport.limits import check_room
 from quorate.crypto.signing import Identity
-from quorate.model.admission import DeskRefusal, DeskRequest, JoinRequest, RenewRequest, Welcome
-from quorate.model.codec import decode, encode
-from quorate.model.identity import Suite
 from quorate.model.network_membership import DIRECT_MEMBERS_MAX
+from quorate.model.networks.admission import DeskRefusal, DeskRequest, JoinRequest, RenewRequest, Welcome
 from quorate.model.protocols import NEWEST, OLDEST
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import Suite
 from quorate.model.transaction import TransferCredits
 from quorate.node.admission import proof_of_work
 from quorate.node.admission.invitation import Invitation

@@ -20,12 +20,12 @@ from quorate.errors import ContradictoryOptions, InvalidField, NoDeal, OfferRefu
 from quorate.jobs.requester.state import JobState
 from quorate.market.asks.bidder import Show
 from quorate.market.pricing import price_at_most
-from quorate.model.codec import decode
+from quorate.model.market.request_for_offers import Ask, Bid
 from quorate.model.offer import Offer, prices_of
-from quorate.model.provider_price_views import PriceOrder
-from quorate.model.request_for_offers import Ask, Bid
-from quorate.model.sentence_wording import SHOWN
-from quorate.model.signed_statements import Envelope
+from quorate.model.responses.provider_price_views import PriceOrder
+from quorate.model.sentences.sentence_wording import SHOWN
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.units import JobId, NodeId
 from quorate.receipt.trust_assumptions import trust_list
 

@@ -13,7 +13,7 @@ from quorate.errors import ContradictoryOptions
 from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.jobs import large_files
 from quorate.jobs.member.lease import LeaseState
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.node.roles.provider.assignment_checks import refusal_of
 
 

@@ -16,10 +16,10 @@ from quorate.client.draft import Draft
 from quorate.client.keys.sealing import seal
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, NoNetwork, UnreadableFile
-from quorate.model.dataset import CHUNK_BYTES, stored_bytes
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import CHUNK_BYTES, stored_bytes
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.model.units import Millis
-from quorate.model.workspace import NO_WORKSPACE
 
 pytestmark = pytest.mark.slow
 

@@ -26,11 +26,11 @@ from quorate.ledger.sureties import free_stake_micro
 from quorate.market import matching
 from quorate.market.juries import copy_fault
 from quorate.market.pricing import spend_at_most
-from quorate.model.codec import decode, encode
 from quorate.model.dispute import AskExhibits
 from quorate.model.job import Job as SignedJob
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import DAY_MS
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.privacy.tiers.sealed import SealedOwner
 from quorate.receipt.verify import check
 

@@ -29,7 +29,7 @@ from quorate.api.http_forms import Parameters
 from quorate.api.products import ENDPOINTS
 from quorate.client.api_client import request_of
 from quorate.client.connection import HttpAnswer
-from quorate.model.json_form import to_plain
+from quorate.model.serialization.json_form import to_plain
 
 READS = "jobs:read results:read"
 SUBMITS = f"{READS} jobs:submit jobs:cancel grants:write"

@@ -26,11 +26,11 @@ from quorate.errors import JobError, LedgerHalted, TooFewCredits, UnknownAccount
 from quorate.ledger.blocks import Block
 from quorate.market.channel import DRAW_AFTER_MS, DRAW_MICRO, ChannelState
 from quorate.market.offer_book import Listing
-from quorate.model.channel import DrawChannel, Voucher
-from quorate.model.codec import decode, encode
+from quorate.model.market.preemption import ReservationWish
 from quorate.model.offer import Offer, prices_of
-from quorate.model.preemption import ReservationWish
-from quorate.model.signed_statements import Envelope
+from quorate.model.payments.channel import DrawChannel, Voucher
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 

@@ -21,8 +21,8 @@ from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, To
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.determinism.pinning import GLIBC_MIN
 from quorate.execute.kinds import is_revised
-from quorate.model.codec import decode
-from quorate.model.workspace import RunInput
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 
 START = {"Entrypoint": ["tool"], "Cmd": ["-v"], "Env": ["PATH=/opt", "A=image", "B=image"]}
 

@@ -22,9 +22,9 @@ from quorate.client.draft import Draft
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import DiskFull, InvalidField, JobError, UnknownData, UnreadableFile
-from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet, stored_bytes
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DataOrder, DataSet, stored_bytes
+from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
-from quorate.model.workspace import NO_WORKSPACE
 
 pytestmark = pytest.mark.slow
 

@@ -16,13 +16,13 @@ from tests.world.world import World, play
 
 from quorate.crypto import tls_certificates as tls
 from quorate.errors import BadSignature, NetworkRunning, NoNetwork, PeerError, PolicyRefused, QuorateError
-from quorate.model.admission import DesksRequest, PresenceAnswer
-from quorate.model.admission_views import RemovalOrder
-from quorate.model.codec import decode, encode
-from quorate.model.desks import Desks, DesksAnswer
-from quorate.model.governance import Governor
-from quorate.model.governance_views import AppointmentOrder
-from quorate.model.upgrade_views import UpgradeOrder
+from quorate.model.networks.admission import DesksRequest, PresenceAnswer
+from quorate.model.networks.desks import Desks, DesksAnswer
+from quorate.model.networks.governance import Governor
+from quorate.model.responses.admission_views import RemovalOrder
+from quorate.model.responses.governance_views import AppointmentOrder
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.serialization.codec import decode, encode
 from quorate.node.admission.certificate_renewal import Certificates, Renewal
 from quorate.node.admission.known_desks import KnownDesks, ask_for_desks
 from quorate.node.admission.requests import read_answer, signed_request

@@ -28,10 +28,10 @@ from quorate.crypto.wrapping import SealKey, unwrap
 from quorate.enclave.launcher import Launcher
 from quorate.enclave.measurement import PACKAGE, own_code
 from quorate.jobs.requester.state import JobState
-from quorate.model.codec import decode, encode
 from quorate.model.enclave import EnclaveChallenge, EvidenceOrder, GatheredEvidence, MemberEvidence
 from quorate.model.offer import SIM_ENCLAVE, TierPrice
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.submission import JobWraps, MemberWrap, Wraps
 from quorate.model.units import DAY_MS, Millis, NodeId
 from quorate.node.roles.provider.enclave import WAITING_MAX

@@ -26,10 +26,10 @@ from quorate.cli.options.global_options import PLAIN
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.secp256k1 import ORDER, EvmKey, is_evm_signature
 from quorate.ledger.evm import Unsigned, build_evm_statement, unfit_for_evm
-from quorate.model.codec import encode
-from quorate.model.evm import EVM_RESULT_BYTES_MAX, EvmExhibit, EvmReceipt, EvmStatement
+from quorate.model.contracts.evm import EVM_RESULT_BYTES_MAX, EvmExhibit, EvmReceipt, EvmStatement
 from quorate.model.job import JobCore
-from quorate.model.output import Output
+from quorate.model.runs.output import Output
+from quorate.model.serialization.codec import encode
 from quorate.model.units import DAY_MS, JobId, Millis
 from quorate.model.validators import ValidatorSeat, ValidatorSet
 from quorate.node.roles.requester.evm_handler import EvmHandler

@@ -17,8 +17,8 @@ from tests.world.world import Habits, World, play
 from quorate.errors import CohortTooLarge
 from quorate.jobs.member import lease
 from quorate.model.claim import Opening
-from quorate.model.codec import decode, encode
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.units import NodeId
 from quorate.receipt.verify import check
 

@@ -18,7 +18,7 @@ from tests.world.world import Habits, World, play
 from quorate.client.drafting.buy_terms import buy_of
 from quorate.errors import InvalidField
 from quorate.market.offer_search import Ring
-from quorate.model.discovery import WANTED
+from quorate.model.market.discovery import WANTED
 from quorate.model.offer import Offer, TierPrice, prices_of
 from quorate.model.units import Millis, NodeId
 from quorate.ports import ReplyHandler

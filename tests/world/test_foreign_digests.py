@@ -21,7 +21,7 @@ from quorate.api.endpoints.blobs import BlobName
 from quorate.api.endpoints.data_sets import DataPiece, NamedChunk
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
-from quorate.model.dataset import DataOrder
+from quorate.model.job_parts.dataset import DataOrder
 from quorate.model.submission import Await
 from quorate.model.units import Digest, NodeId
 from quorate.node.range_requests import PeerRanges

@@ -15,14 +15,14 @@ from quorate.crypto.batch import sign_bodies
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.ledger.event_log import event_leaf
-from quorate.model.codec import decode, encode
-from quorate.model.history_pin import AskLogRoot
+from quorate.model.history.history_pin import AskLogRoot
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import quoted
-from quorate.model.upgrade_views import UpgradeOrder
+from quorate.model.signing.signed_statements import quoted
 from quorate.node.history_pin import HistoryPin
 from quorate.node.peer_versions import Releases
 from quorate.receipt.history import list_receipt_history_claims

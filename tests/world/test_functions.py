@@ -31,9 +31,9 @@ from quorate.market.pricing import price
 from quorate.market.reservations import minute_micro
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.offer import FunctionOffer, Prices, build_engine, prices_of
+from quorate.model.responses.views import JobView
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import MIB
-from quorate.model.views import JobView
 from quorate.node.deployment.configs import first_config
 
 BUILD, OTHER_BUILD = b"1" * 32, b"2" * 32

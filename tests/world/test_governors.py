@@ -14,11 +14,11 @@ from tests.world.world import World, play
 
 from quorate.api.endpoints.admission import AUTHORITY
 from quorate.errors import InvitationRefused, NoNetwork, PolicyRefused
-from quorate.model.admission_views import InvitationOrder, RemovalOrder
-from quorate.model.governance_views import AppointmentOrder, ApprovalOrder, TreasuryOrder
+from quorate.model.responses.admission_views import InvitationOrder, RemovalOrder
+from quorate.model.responses.governance_views import AppointmentOrder, ApprovalOrder, TreasuryOrder
+from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.transaction import Register, Remove, TransferCredits
 from quorate.model.units import HOUR_MS
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node import drain_handler
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through

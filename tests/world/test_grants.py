@@ -25,9 +25,9 @@ from quorate.client.keys.granted_data import opened_data
 from quorate.client.keys.job_keys import grantee_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.language.assembler import assemble
-from quorate.model.grant import GRANT_DOMAIN, AccessGrant, GrantOrder
 from quorate.model.submission import Await, JobIds
 from quorate.model.units import DAY_MS
+from quorate.model.users.grant import GRANT_DOMAIN, AccessGrant, GrantOrder
 from quorate.node.access import grants as book
 
 CONTRACT = assemble(

@@ -10,10 +10,10 @@ from tests.world.growth import DISTANT, NEWCOMERS, admit_together, measure_phase
 from tests.world.test_finding import questions_of
 from tests.world.world import World, play
 
-from quorate.model.codec import decode
-from quorate.model.discovery import WANTED
+from quorate.model.market.discovery import WANTED
 from quorate.model.network_membership import MemberNews
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.units import NodeId
 
 pytestmark = pytest.mark.slow

@@ -18,10 +18,10 @@ from quorate.crypto.checkpoints import HANDOVER_DOMAIN, last_era
 from quorate.crypto.digests import value_digest
 from quorate.errors import PolicyRefused
 from quorate.ledger.sequencer_handover import build_first_validators
-from quorate.model.governance_views import AppointmentOrder
 from quorate.model.outcome import Receipt
+from quorate.model.responses.governance_views import AppointmentOrder
+from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.transaction import Remove
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.model.validators import RetireSequencer
 from quorate.node.governance_handler import Governance
 from quorate.node.history_pin import HistoryPin

@@ -13,9 +13,9 @@ from tests.world.world import LIMITS, World, play
 from quorate import Job
 from quorate.messaging import envelopes
 from quorate.messaging.blob_pieces import PIECE_BYTES, PIECED_BLOB_BYTES_MAX, join_pieces, split_blobs
-from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
+from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE, RunFile
 from quorate.node.blob_fetcher import Fetcher
 
 pytestmark = pytest.mark.slow

@@ -18,8 +18,8 @@ from tests.world.world import LIMITS, PROGRAM, World, play
 from quorate import Job
 from quorate.errors import UnknownJob
 from quorate.messaging.envelopes import Outgoing
-from quorate.model.job_copies import AskJobCopy, JobCopyNews, KeepJobCopy
-from quorate.model.ledger_copies import NO_ID
+from quorate.model.nodes.job_copies import AskJobCopy, JobCopyNews, KeepJobCopy
+from quorate.model.nodes.ledger_copies import NO_ID
 from quorate.model.units import MIB
 from quorate.node.peer_requests import PeerRequests
 from quorate.node.roles.provider import job_copies

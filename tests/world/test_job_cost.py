@@ -19,8 +19,8 @@ from quorate.api.endpoints import jobs as endpoints
 from quorate.crypto import batch
 from quorate.crypto.signing import Identity
 from quorate.jobs.requester.state import JobState
-from quorate.model.codec import decode
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.submission import Await
 from quorate.model.units import JobId, NodeId
 from quorate.node.node import Node

@@ -18,7 +18,7 @@ from quorate.cli.access import team as commands
 from quorate.client.teams.job_copies import CopyChanges, copy_of
 from quorate.crypto.digests import value_digest
 from quorate.dashboard.pages import jobs
-from quorate.model.job_posts import POST_DOMAIN, JobPost, JobThread, SignedPost
+from quorate.model.users.job_posts import POST_DOMAIN, JobPost, JobThread, SignedPost
 from quorate.node.access import job_posts as book
 
 

@@ -22,8 +22,8 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.client import runs_api
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.dashboard.pages.job import save_result
-from quorate.model.codec import decode
-from quorate.model.score_feed import NEWEST
+from quorate.model.market.score_feed import NEWEST
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS
 from quorate.node.roles.ledger.history_settings import USUAL_PACE

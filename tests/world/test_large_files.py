@@ -33,12 +33,12 @@ from quorate.errors import ContradictoryOptions, DiskFull, JobError, ResultGone
 from quorate.execute.engine import Execution, Task
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES, native_program
-from quorate.model.codec import decode, encode
-from quorate.model.dataset import CHUNK_BYTES, SEALED_CHUNK_BYTES, ChunkList
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.job_parts.dataset import CHUNK_BYTES, SEALED_CHUNK_BYTES, ChunkList
 from quorate.model.offer import Offer
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import MIB, JobId, Millis
-from quorate.model.workspace import NO_WORKSPACE, RunFile
 from quorate.node.kept_results import name_release
 from quorate.node.roles.requester.result_fetcher import choose_list
 from quorate.verify.methods import OWN

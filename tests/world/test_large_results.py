@@ -18,10 +18,10 @@ from quorate.ledger.result_parts import add_result_part, find_undelivered_result
 from quorate.ledger.state import Upload, with_account
 from quorate.ledger.status_codes import Refusal
 from quorate.model.network import NEW_NETWORK_LIMITS
+from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import PostResultPart
 from quorate.model.units import HOUR_MS
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.roles.ledger.replica import is_lent
 from quorate.node.roles.provider.result_uploads import ResultUploads
 from quorate.node.roles.requester.role import Requester

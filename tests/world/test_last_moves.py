@@ -26,10 +26,10 @@ from tests.world.world import World
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import seal_to
 from quorate.errors import BadCommitment, SessionFailed, VerifyTimeout
-from quorate.model.codec import encode
-from quorate.model.mpc_plan import PlanStep
+from quorate.model.job_parts.mpc_plan import PlanStep
 from quorate.model.outcome import Delivered
-from quorate.model.output import Output
+from quorate.model.runs.output import Output
+from quorate.model.serialization.codec import encode
 from quorate.mpc.frames import Trio
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of

@@ -14,8 +14,8 @@ from tests.world.world import World, play
 
 from quorate.client.client import Client
 from quorate.errors import JobsUnderWay, NoNetwork, NotServing, PolicyRefused, TooFewCredits
-from quorate.model.codec import decode
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.units import NodeId
 
 pytestmark = pytest.mark.slow

@@ -17,12 +17,12 @@ from tests.world.world import Story, World, play
 
 from quorate.crypto.copy_sealing import CopyKey
 from quorate.errors import BadSeal, PolicyRefused
-from quorate.model.codec import decode
-from quorate.model.ledger_copies import NO_ID, KeepCopy
 from quorate.model.network import Checkpoint
-from quorate.model.signed_statements import Envelope, Proven
+from quorate.model.nodes.ledger_copies import NO_ID, KeepCopy
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Envelope, Proven
 from quorate.model.units import NodeId
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.health import condition_of
 from quorate.node.ledger_copies import copier, journal
 from quorate.node.ledger_copies.format import PIECE, load_head, rebuild_store

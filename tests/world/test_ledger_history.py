@@ -27,7 +27,7 @@ from quorate.ledger.blocks import Block
 from quorate.ledger.snapshot import pack_snapshot, sign_head
 from quorate.ledger.state import credit_account
 from quorate.messaging.envelopes import Outgoing
-from quorate.model.codec import decode
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS
 from quorate.node.health import confirm_clock

@@ -15,7 +15,7 @@ from quorate import Job, ResourceLimits
 from quorate.client.draft import Draft
 from quorate.client.live_log import Live
 from quorate.execute.engine import Glimpse, Tail
-from quorate.model.live_log import TAIL_BYTES, AskLog, LogPart
+from quorate.model.runs.live_log import TAIL_BYTES, AskLog, LogPart
 from quorate.model.units import DAY_MS, HOUR_MS, Digest, Millis, NodeId
 from quorate.node.roles.provider.job_heartbeats import UnpaidWork
 from quorate.node.roles.requester.live_logs import JOB_BYTES_MAX

@@ -15,7 +15,7 @@ from tests.world.world import World, play
 from quorate import Job
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.jobs.requester.timeouts import PATIENCE_MS, SILENCE_MS
-from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
+from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 
 pytestmark = pytest.mark.slow
 

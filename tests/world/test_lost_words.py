@@ -14,9 +14,9 @@ from quorate import Job
 from quorate.client.draft import ResourceLimits
 from quorate.messaging.registry import event_type
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import Value, decode, encode
+from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Envelope, Proven
+from quorate.model.signing.signed_statements import Envelope, Proven
 from quorate.model.units import NodeId
 from quorate.node.roles.provider.stale_leases import QUIET_MS
 

@@ -18,11 +18,11 @@ from tests.world.world import World, play
 from quorate.access.caller import OWNER
 from quorate.errors import CannotRunHere, NoDeal, PolicyRefused, QuorateError
 from quorate.market.offer_search import ANY, card_of
-from quorate.model.codec import Value
 from quorate.model.dispute import AskCase
-from quorate.model.friends import Tab
+from quorate.model.market.friends import Tab
 from quorate.model.offer import Offer
-from quorate.model.provider_price_views import PriceOrder
+from quorate.model.responses.provider_price_views import PriceOrder
+from quorate.model.serialization.codec import Value
 from quorate.model.units import Digest, JobId, MicroCredits, NodeId
 from quorate.node.roles.provider.selling import bids as answers
 from quorate.node.roles.requester.buying import channels

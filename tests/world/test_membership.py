@@ -11,9 +11,9 @@ from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
 from quorate.errors import NotAMember
-from quorate.model.codec import decode, encode
 from quorate.model.network_membership import NEWS_MAX, MemberNews, Removed
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.transaction import Answer
 from quorate.receipt.verify import check
 

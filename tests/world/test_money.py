@@ -19,7 +19,7 @@ from quorate.api import endpoints
 from quorate.client.client import Client
 from quorate.client.payments.money import order_of
 from quorate.crypto.signing import Identity
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import DepositStake, Register, Remove, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
 

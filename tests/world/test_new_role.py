@@ -10,8 +10,8 @@ import pytest
 from tests.world.world import World, play
 
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode
-from quorate.model.signed_statements import Hello
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.signing.signed_statements import Hello
 from quorate.model.units import Millis, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

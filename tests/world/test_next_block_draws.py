@@ -10,7 +10,7 @@ from tests.products.contracts.world.test_contract_calls import KEEPER, deposit
 from tests.world.world import World, play
 
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode
+from quorate.model.serialization.codec import decode
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 from tests.world.world import World, play
 
-from quorate.model.codec import decode, encode
 from quorate.model.offer import Offer
+from quorate.model.serialization.codec import decode, encode
 from quorate.ports import Row
 
 pytestmark = pytest.mark.slow

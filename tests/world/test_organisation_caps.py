@@ -14,10 +14,10 @@ from tests.world.world import World, play
 
 from quorate.errors import JobError
 from quorate.execute.engine import Execution, Task
-from quorate.model.dataset import DataUse
-from quorate.model.organisations import Organisations
+from quorate.model.job_parts.dataset import DataUse
+from quorate.model.networks.organisations import Organisations
+from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.units import HOUR_MS
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.node.organisation_caps import OrganisationCaps
 
 pytestmark = pytest.mark.slow

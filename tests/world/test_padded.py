@@ -11,8 +11,8 @@ from tests.world.anonymous import padded
 from tests.world.world import World, play
 
 from quorate import errors
-from quorate.model.codec import decode
 from quorate.model.job import Job
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
 from quorate.privacy.tiers import padded as tier
 

@@ -30,11 +30,11 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.vault import Vault
 from quorate.errors import BadText, JobError, NotAllowed, PolicyRefused, QuorateError, QuotaReached
 from quorate.home.trust_store import TrustStore
-from quorate.model.audit_views import RerunOrder
-from quorate.model.grant import did_of
-from quorate.model.job_labels import labels_of
-from quorate.model.policy_views import PolicyText, PolicyTrial
+from quorate.model.job_parts.job_labels import labels_of
+from quorate.model.responses.audit_views import RerunOrder
+from quorate.model.responses.policy_views import PolicyText, PolicyTrial
 from quorate.model.submission import Await
+from quorate.model.users.grant import did_of
 from quorate.node.roles.provider.blob_readers import ANYBODY, add_reader
 from quorate.policy.rulebook import Rulebook
 from quorate.products.clauses.api.audits import rerun_step

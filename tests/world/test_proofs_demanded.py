@@ -24,7 +24,7 @@ from quorate.api import endpoints
 from quorate.client.draft import Draft
 from quorate.errors import BadProof, BadText, CohortTooLarge, InvalidField, NotProvable, PolicyRefused, QuorateError
 from quorate.language.assembler import assemble
-from quorate.model.audit_views import RerunOrder
+from quorate.model.responses.audit_views import RerunOrder
 from quorate.products.clauses.api.audits import rerun_step
 from quorate.products.clauses.audit.case_check import CaseRecords, check_case
 from quorate.products.clauses.client.exports import verify_case

@@ -16,8 +16,8 @@ from tests.world.world import World, play
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadProof, JobRejected
 from quorate.jobs.requester.state import JobState
-from quorate.model.codec import decode
-from quorate.model.contract_call import CallOutcome
+from quorate.model.contracts.contract_call import CallOutcome
+from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId, NodeId
 from quorate.receipt.proofs import proof_digest
 from quorate.receipt.verify import ProofAtHand, check

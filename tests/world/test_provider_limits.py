@@ -23,7 +23,7 @@ from quorate import Job
 from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
 from quorate.execute.core_limit import CoreLimit, WithCoreLimit
-from quorate.model.workspace import NO_WORKSPACE
+from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.products.shares.node.engine import PartyHost
 

@@ -20,8 +20,8 @@ from quorate.client.client import Client
 from quorate.jobs.requester.state import JobState
 from quorate.ledger.reputation import get_score
 from quorate.model.network import SCORE_AT_START
+from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.units import JobId
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

@@ -25,9 +25,9 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import decode, encode
-from quorate.model.key_recovery import KeysReplaced
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import TransferCredits
+from quorate.model.users.key_recovery import KeysReplaced
 from quorate.receipt.verify import check
 from quorate.texts import signed
 

@@ -19,7 +19,7 @@ from tests.world.weather import Weather
 from tests.world.world import Habits, World, play
 
 from quorate.errors import BadSignature, InvitationRefused, JobError, NetworkRunning, NotServing, ResultGone
-from quorate.model.admission import PresenceAnswer, PresenceRequest
+from quorate.model.networks.admission import PresenceAnswer, PresenceRequest
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.deployment.duplicate_check import await_absence
 from quorate.ports import Row

@@ -11,8 +11,8 @@ from tests.world.world import World, play
 
 from quorate.jobs.requester.timeouts import OPEN_MS, PROBE_MS
 from quorate.model.claim import ForwardOpening
-from quorate.model.codec import decode
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Envelope
 from quorate.model.units import NodeId
 
 pytestmark = pytest.mark.slow

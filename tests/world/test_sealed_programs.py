@@ -20,10 +20,10 @@ from quorate.client.keys import sealing
 from quorate.client.submission import submitter
 from quorate.crypto.digests import blob_digest
 from quorate.jobs import admission
-from quorate.model.codec import decode
 from quorate.model.job import Job as SignedJob
-from quorate.model.sentence_wording import SHOWN
-from quorate.model.upgrade_views import UpgradeOrder
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.sentences.sentence_wording import SHOWN
+from quorate.model.serialization.codec import decode
 from quorate.privacy.sealed_programs import seal_module, seal_module_keys
 from quorate.receipt.verify import check
 

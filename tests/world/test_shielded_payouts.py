@@ -16,8 +16,8 @@ from tests.world.world import World, play
 
 from quorate import errors
 from quorate.client.client import Client
-from quorate.model.note import CROWD_NOTES_MIN, NOTE_FEE_MICRO, NoteKind, NoteQuestion
 from quorate.model.offer import Offer
+from quorate.model.payments.note import CROWD_NOTES_MIN, NOTE_FEE_MICRO, NoteKind, NoteQuestion
 from quorate.products.anonymity.api import notes as note_endpoints
 from quorate.products.anonymity.client.unspent import unspent_in
 

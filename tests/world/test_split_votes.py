@@ -29,12 +29,12 @@ from quorate.ledger.reputation import get_score
 from quorate.market.local_reputation import GATE
 from quorate.market.pricing import price
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.codec import encode
 from quorate.model.effects import Post
 from quorate.model.network import SCORE_AT_START
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.runs.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import Cancel, Settle
-from quorate.model.upgrade_views import UpgradeOrder
-from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
 from quorate.node.roles.provider.wheels import WheelsUnavailable
 
 pytestmark = pytest.mark.slow

@@ -22,8 +22,8 @@ from quorate.api.error_codes import error_of
 from quorate.cli.jobs.job_ids import job_named
 from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import blob_digest
-from quorate.model.access_views import Quotas, QuotaUse, TenantInvitationOrder
-from quorate.model.views import Ids
+from quorate.model.responses.access_views import Quotas, QuotaUse, TenantInvitationOrder
+from quorate.model.responses.views import Ids
 from quorate.node.access import tenant_registry
 from quorate.node.roles.requester import data_sets
 

@@ -23,7 +23,7 @@ from quorate.jobs.requester.state import Matched
 from quorate.ledger import escrow
 from quorate.ledger.status_codes import refuse_if
 from quorate.model.agreement import Agreement, Roster
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.mpc.dealer import read_part
 from quorate.mpc.plans.checker import check as check_plan
 from quorate.mpc.plans.cost import cost_of

@@ -21,9 +21,9 @@ from quorate.ledger.use_reports import CUT_NOTE
 from quorate.model.assignment import CancelOrder
 from quorate.model.claim import RoundClose
 from quorate.model.effects import Bill, Effect, Post, Send
+from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
-from quorate.model.upgrade_views import UpgradeOrder
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

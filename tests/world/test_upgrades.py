@@ -12,12 +12,12 @@ from tests.world.world import World, play
 
 from quorate import __version__
 from quorate.errors import InvalidField, OtherVersion, PolicyRefused
-from quorate.model.codec import decode, encode
 from quorate.model.network import Checkpoint
+from quorate.model.networks.upgrade import Upgraded
 from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST
-from quorate.model.upgrade import Upgraded
-from quorate.model.upgrade_views import UpgradeOrder
+from quorate.model.responses.upgrade_views import UpgradeOrder
+from quorate.model.serialization.codec import decode, encode
 from quorate.node.peer_versions import Releases
 
 pytestmark = pytest.mark.slow

@@ -23,11 +23,11 @@ from quorate.ledger.consensus_entries import encode_entry
 from quorate.ledger.transactions import TRANSACTIONS, Row
 from quorate.ledger.validator_set import vote_address
 from quorate.messaging.envelopes import Outgoing
-from quorate.model.codec import Value, decode, encode
-from quorate.model.consensus_port_types import Proposal
 from quorate.model.network_membership import MemberNews, Removed
+from quorate.model.nodes.consensus_port_types import Proposal
 from quorate.model.outcome import Receipt
-from quorate.model.signed_statements import Envelope, Plain, Proven
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.signed_statements import Envelope, Plain, Proven
 from quorate.model.transaction import Answer, PostOffer, Remove, Standing, WithdrawOffer
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.roles.ledger.history_settings import HistorySettings

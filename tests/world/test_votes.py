@@ -17,7 +17,7 @@ from quorate.crypto.digests import digest
 from quorate.crypto.threshold_coin import Holders, public_key
 from quorate.ledger.beacon import VotedBlock
 from quorate.ledger.validator_set import vote_address
-from quorate.model.consensus_port_types import Extension, Proposal
+from quorate.model.nodes.consensus_port_types import Extension, Proposal
 
 pytestmark = pytest.mark.slow
 

@@ -18,7 +18,7 @@ from quorate.api.endpoints.drain import drain
 from quorate.api.endpoints.monitoring import EventPlace, JobEventPlace, LastPeriods, Newest
 from quorate.api.http_forms import JobChanges
 from quorate.errors import InvalidField, NotServing
-from quorate.model.monitoring_views import JobChange
+from quorate.model.responses.monitoring_views import JobChange
 from quorate.node.roles.requester import job_feed, job_history
 
 

@@ -20,9 +20,9 @@ from tests.support.values import TRUST
 from quorate.crypto.digests import value_digest
 from quorate.ledger.contract_panels import describe_panel
 from quorate.model.agreement import EscrowOpened, Roster, RosterEntry
-from quorate.model.codec import decode
 from quorate.model.demands import Proof
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import CallRoll, Cancel, CloseForced, OpenEscrow, Present, Settle
 from quorate.model.units import NodeId
 

@@ -40,7 +40,7 @@ from quorate.model.effects import Send
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer, prices_of
 from quorate.model.protocols import NEWEST, RULES
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
 from quorate.node.deployment.new_network import STAKE_MICRO
 from quorate.node.loop_turn import Turn

@@ -17,10 +17,10 @@ from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack
 from quorate.model.claim import Opening, RoundClose
-from quorate.model.codec import decode
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Envelope, Proven
+from quorate.model.signing.signed_statements import Envelope, Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import NodeId
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from quorate.adapters.transport.limits import check_message, check_node, check_range
 from quorate.adapters.transport.zenoh import HandlerQueue
 from quorate.errors import QuorateError, WorldError
-from quorate.model.discovery import check_pattern, check_replies
+from quorate.model.market.discovery import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import BlobSource, FrameHandler, Handler, ReplyHandler
 

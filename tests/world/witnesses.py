@@ -17,7 +17,7 @@ from tests.world.world import World
 from quorate.api.endpoints import Endpoint
 from quorate.client.api_client import ApiClient
 from quorate.errors import NoNetwork
-from quorate.model.witness_views import Heard
+from quorate.model.responses.witness_views import Heard
 from quorate.policy.read import read_policy
 from quorate.products.clauses.api import logs
 from quorate.products.clauses.audit.log import AuditLog

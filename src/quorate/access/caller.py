@@ -9,8 +9,8 @@ from enum import StrEnum
 import msgspec
 
 from quorate.errors import InvalidField, NotAllowed, NotSignedIn
-from quorate.model.access_views import RoleName, Via
-from quorate.model.signed_statements import Signed
+from quorate.model.responses.access_views import RoleName, Via
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
 
 SIGN_IN = "sign in, or send the header `Authorization: Bearer TOKEN` with a token from `quorate token new`"

@@ -7,9 +7,9 @@ from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import verify
 from quorate.crypto.wrapping import check_seal_public, seal_key_digest
 from quorate.errors import InvalidField
-from quorate.model.contract import NAME
-from quorate.model.grant import GRANT_DAYS_MAX, GRANT_DOMAIN, GRANTEE_DOMAIN, Grantee, GrantKind, GrantOrder
+from quorate.model.contracts.contract import NAME
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, Digest, NodeId
+from quorate.model.users.grant import GRANT_DAYS_MAX, GRANT_DOMAIN, GRANTEE_DOMAIN, Grantee, GrantKind, GrantOrder
 
 OPENS: dict[GrantKind, tuple[str, tuple[Scope, ...]]] = {
     "job": ("job", (Scope.JOBS_READ,)),

@@ -11,8 +11,8 @@ import msgspec
 from quorate.access.pasted_text import the_only, unquoted
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
-from quorate.model.access import DoorAddress
 from quorate.model.units import KIB, Bytes32, Hash, Node
+from quorate.model.users.access import DoorAddress
 
 PREFIX = "qi1_"
 LINE_CHARACTERS_MAX = 32 * KIB

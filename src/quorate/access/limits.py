@@ -6,7 +6,7 @@ from functools import partial
 
 from quorate.errors import QuotaReached, TooFast
 from quorate.market.amount_formatting import in_credits
-from quorate.model.access_views import Quotas, QuotaUse
+from quorate.model.responses.access_views import Quotas, QuotaUse
 from quorate.model.units import DAY_MS
 
 BURST_S = 5

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from quorate.access.caller import ROLES, Scope
 from quorate.crypto.digests import digest
 from quorate.errors import AboveCap, InvitationRefused, NotAllowed
-from quorate.model.access_views import Quotas, RoleName
+from quorate.model.responses.access_views import Quotas, RoleName
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, NodeId
 
 PEOPLE_MAX = 1_000

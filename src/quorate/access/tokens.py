@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from quorate.crypto.digests import blob_digest, digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes, verify
 from quorate.errors import NotSignedIn, PeerError
-from quorate.model.access import SignIn, SignInOrder
-from quorate.model.codec import type_tag
-from quorate.model.identity import KeyBundle
+from quorate.model.serialization.codec import type_tag
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.model.users.access import SignIn, SignInOrder
 
 TOKEN, SESSION = "qt1", "qs1"
 SESSION_MS = 15 * 60_000

@@ -18,7 +18,7 @@ from blake3 import blake3
 
 from quorate.errors import DiskFull
 from quorate.files.private import FILE_MODE, create_private_file, make_private_folder, sync_folder
-from quorate.model.node_departure import bad_backup
+from quorate.model.networks.node_departure import bad_backup
 
 FORM = b"quorate backup 1 "
 PIECE_BYTES = 1 << 20

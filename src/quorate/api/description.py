@@ -16,9 +16,9 @@ from quorate.api import error_codes
 from quorate.api.endpoints import Endpoint
 from quorate.api.http_forms import BODY, JobChanges, Parameters, is_value
 from quorate.api.products import ENDPOINTS
-from quorate.model.codec import Value
-from quorate.model.schema import Describer
-from quorate.model.views import JobView
+from quorate.model.responses.views import JobView
+from quorate.model.serialization.codec import Value
+from quorate.model.serialization.schema import Describer
 
 PLAIN_BODIES = {bytes: "bytes", str: "text", bool: "status"}
 

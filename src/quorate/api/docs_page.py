@@ -17,7 +17,7 @@ from quorate.access.caller import Scope
 from quorate.api import runs_description
 from quorate.api.description import api_description
 from quorate.api.openapi import INFO
-from quorate.model.json_form import is_wide
+from quorate.model.serialization.json_form import is_wide
 
 STYLE = """
 :root{color-scheme:light dark}

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from quorate.api import error_codes
 from quorate.api.http_forms import PRIVATE
-from quorate.model.json_form import to_json
+from quorate.model.serialization.json_form import to_json
 
 
 def refusal(error: Exception, status: int = 0) -> Response:

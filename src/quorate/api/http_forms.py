@@ -21,9 +21,9 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
-from quorate.model.codec import Value, decode, encode
-from quorate.model.json_form import from_json, prepare, to_json
-from quorate.model.monitoring_views import JobChange
+from quorate.model.responses.monitoring_views import JobChange
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.serialization.json_form import from_json, prepare, to_json
 
 CBOR = "application/cbor"
 JSON = "application/json"

@@ -11,8 +11,8 @@ from quorate.access.caller import Scope
 from quorate.api import error_codes, idempotency, runs_description
 from quorate.api.description import api_description
 from quorate.api.http_forms import BYTES, CBOR, EVENTS, JSON, TEXT
-from quorate.model.json_form import is_wide, to_plain
-from quorate.model.schema import Describer
+from quorate.model.serialization.json_form import is_wide, to_plain
+from quorate.model.serialization.schema import Describer
 
 INFO = {
     "title": "Quorate",

@@ -9,7 +9,7 @@ from typing import Any
 from quorate.api.description import parameters_of
 from quorate.api.endpoints import Endpoint
 from quorate.errors import InvalidField
-from quorate.model.json_form import DECIMAL
+from quorate.model.serialization.json_form import DECIMAL
 
 FIX = "see /docs for the parameters"
 

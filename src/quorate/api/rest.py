@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from quorate.api.endpoints.registry import ACCESS, REQUESTER, Handlers
 from quorate.errors import NetworkRunning, WorldError
 from quorate.home.config import API_URL, TcpListener, api_url, check_socket_path
-from quorate.model.access import DoorAddress
+from quorate.model.users.access import DoorAddress
 
 if TYPE_CHECKING:
     from quorate.node.deployment.tcp_listener import OpenListener

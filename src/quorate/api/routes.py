@@ -37,8 +37,8 @@ from quorate.api.runs_description import ADDRESS, RUNS
 from quorate.api.server_sent_events import EventStream, written_events
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, MissingExtra, NotSignedIn, QuorateError, TooFast, UserError
-from quorate.model.codec import Value
-from quorate.model.dataset import SEALED_CHUNK_BYTES
+from quorate.model.job_parts.dataset import SEALED_CHUNK_BYTES
+from quorate.model.serialization.codec import Value
 from quorate.model.units import MIB
 
 log = logging.getLogger("quorate.node")

@@ -10,7 +10,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from quorate.api.http_forms import EVENTS, PRIVATE, JobChanges, form_of
-from quorate.model.views import JobView
+from quorate.model.responses.views import JobView
 
 
 async def written_events(changes: JobChanges) -> AsyncGenerator[bytes, None]:

@@ -27,7 +27,7 @@ from quorate.errors import (
     UnsafeEnclave,
 )
 from quorate.model.attestation import Attestation
-from quorate.model.codec import DEPTH_MAX, NO_TAGS
+from quorate.model.serialization.codec import DEPTH_MAX, NO_TAGS
 
 TOKEN_TAG, SIGNED_TAG = b"\xd9\x01\x8f", b"\xd2"
 PLATFORM, REALM = 44234, 44241

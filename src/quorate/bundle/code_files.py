@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from quorate.model.workspace import PACKAGES
+from quorate.model.runs.workspace import PACKAGES
 
 CODE_PATH = (
     r"(\.(py|pyw|pyx|ipy|ipynb|r|rmd|qmd|rnw|rprofile|sh|bash|mk|awk|sed|pl|lua|js|sql|stan|c|cc|cpp|h|f|f90|wasm|whl|egg"

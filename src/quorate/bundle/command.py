@@ -30,9 +30,9 @@ from quorate.errors import ContradictoryOptions, OtherVersion, QuorateError, Unr
 from quorate.files.file_formatting import printable
 from quorate.files.proof_files import PROOF_SUFFIX, is_proof, read_some
 from quorate.files.zip_archives import ZIP_MAGIC
-from quorate.model.note import NOTE_FORMAT
 from quorate.model.outcome import Receipt
-from quorate.model.service_receipt import SERVICE_FORMAT
+from quorate.model.payments.note import NOTE_FORMAT
+from quorate.model.services.service_receipt import SERVICE_FORMAT
 from quorate.model.units import Digest, digest_named
 from quorate.receipt.api_forms import is_cbor
 from quorate.receipt.history import list_receipt_history_claims, names_validators

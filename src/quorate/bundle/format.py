@@ -10,11 +10,11 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 import msgspec
 
 from quorate.errors import BadBundle, InvalidField, OtherVersion
-from quorate.model.dataset import CHUNKS_MAX, DATA_BYTES_MAX, JOB_SETS_MAX
-from quorate.model.run_settings import CLOCK_MS_MAX, STEPS_MAX, Finding, Observer, StepKind
-from quorate.model.source_lock import ShortText, SourceOrigin
+from quorate.model.job_parts.dataset import CHUNKS_MAX, DATA_BYTES_MAX, JOB_SETS_MAX
+from quorate.model.locks.source_lock import ShortText, SourceOrigin
+from quorate.model.runs.run_settings import CLOCK_MS_MAX, STEPS_MAX, Finding, Observer, StepKind
+from quorate.model.runs.workspace import FILES_MAX, FilePath, Texts, require_paths
 from quorate.model.units import AMOUNT_MAX, MIB
-from quorate.model.workspace import FILES_MAX, FilePath, Texts, require_paths
 from quorate.texts.strict_parsers import read_json, typed
 
 FORMAT: Final = "quorate bundle 1"

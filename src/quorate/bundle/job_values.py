@@ -24,14 +24,14 @@ from quorate.bundle.format import (
 from quorate.bundle.wasm_starter import build_starter
 from quorate.errors import BadBundle, OtherVersion, QuorateError
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
-from quorate.model.codec import decode, encode
-from quorate.model.dataset import DataSet
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
-from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
-from quorate.model.source_lock import PackageBuild, SourceLock, decode_lock, make_source
+from quorate.model.job_parts.dataset import DataSet
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.source_lock import PackageBuild, SourceLock, decode_lock, make_source
+from quorate.model.locks.wheel_lock import Wheel
+from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
+from quorate.model.runs.workspace import RunFile, RunInput, Workspace
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Millis
-from quorate.model.wheel_lock import Wheel
-from quorate.model.workspace import RunFile, RunInput, Workspace
 
 _CONVERTED_FIELDS = ("steps", "seed", "file_times")
 _PLAIN_FIELDS = tuple(name for name in NativeSettings.__struct_fields__ if name not in _CONVERTED_FIELDS)

@@ -26,8 +26,8 @@ from quorate.bundle.large_folder import StampedFile, locate_large_folder, name_l
 from quorate.bundle.listing import NEW_COPY, StoredFile, is_added_by_tool, list_files
 from quorate.errors import BadBundle, OtherVersion, TooLarge
 from quorate.files.file_formatting import printable
+from quorate.model.locks.wheel_lock import WHEELS_BYTES_MAX
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import WHEELS_BYTES_MAX
 
 HEAD_BYTES = 4
 _LFS_POINTER = b"version https://git-lfs"

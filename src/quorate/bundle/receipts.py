@@ -12,16 +12,16 @@ from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadBundle, OtherVersion, QuorateError
 from quorate.execute.kinds import kind_of
-from quorate.model.codec import Value, decode, encode
-from quorate.model.dataset import CHUNK_BYTES, DataFile, DataSet
 from quorate.model.job import INPUT_BYTES_MAX, Job, JobCore
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DataFile, DataSet
+from quorate.model.locks.wheel_lock import is_wheel
 from quorate.model.outcome import Receipt
-from quorate.model.output import Output
 from quorate.model.program import GIVEN
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.output import Output
+from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunFile
+from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.units import Digest
-from quorate.model.wheel_lock import is_wheel
-from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import ReceiptCheck, check, check_result, from_json

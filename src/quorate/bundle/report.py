@@ -16,8 +16,8 @@ from quorate.bundle.sources import ResultSource
 from quorate.bundle.verify import BundleCheck, CopiedOutput, LargeFileCheck, Package
 from quorate.files.file_formatting import file_size, plural, printable
 from quorate.files.job_paths import name_of
-from quorate.model.source_lock import ORIGIN_TITLES
-from quorate.model.workspace import PACKAGES
+from quorate.model.locks.source_lock import ORIGIN_TITLES
+from quorate.model.runs.workspace import PACKAGES
 from quorate.texts.strict_parsers import time_text
 
 NAMES_SHOWN = 12

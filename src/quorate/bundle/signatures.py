@@ -27,7 +27,7 @@ from quorate.bundle.ssh_signatures import FINGERPRINT_PREFIX, verify_ssh_signatu
 from quorate.crypto.did import did_key, parse_did_key
 from quorate.crypto.signing import UNDATED_MS
 from quorate.errors import BadBundle, InvalidField, PeerError
-from quorate.model.identity import KeyBundle, Suite
+from quorate.model.signing.identity import KeyBundle, Suite
 from quorate.texts.in_toto import STATEMENT_TYPE, STATEMENT_VERSION, describe_file, encode_statement
 from quorate.texts.signed import SignedText, TextSignature, signers_of
 

@@ -20,7 +20,7 @@ from quorate.bundle.format import RECIPE, NativeRuntime, Recipe, RecipeStep, sha
 from quorate.bundle.wasm_starter import read_settings
 from quorate.errors import BadBundle
 from quorate.files.job_paths import OUTSIDE
-from quorate.model.workspace import PACKAGES, PATH_DEPTH_MAX
+from quorate.model.runs.workspace import PACKAGES, PATH_DEPTH_MAX
 
 _INSTALLED_MODULE = "-m"
 """The path of a step that runs a module of Python or of a package."""

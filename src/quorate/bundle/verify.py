@@ -45,11 +45,11 @@ from quorate.errors import BadBundle
 from quorate.files.file_formatting import plural, printable
 from quorate.files.job_paths import name_of
 from quorate.files.zip_archives import ZipReader
+from quorate.model.locks.source_lock import SourceArchive
+from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.outcome import Receipt
-from quorate.model.run_settings import SEPARATE_STEPS_FILE
-from quorate.model.source_lock import SourceArchive
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
 from quorate.model.units import AMOUNT_MAX, MIB, Digest, digest_named
-from quorate.model.wheel_lock import Wheel
 from quorate.receipt.verify import Finding, ReceiptCheck
 
 _INTERPRETERS = {"python": ["python"], "r": ["Rscript"], "shell": ["bash"]}

@@ -16,8 +16,8 @@ import msgspec
 from quorate.bundle.format import RECIPE, WasmRuntime
 from quorate.errors import BadBundle, OtherVersion
 from quorate.execute.runtimes.known_starters import KnownStarter, load_starters
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import PACKAGES, RunFile
 
 STARTER = PACKAGES + "start.py"
 SETTINGS_LENGTH_MAX = 8 * MIB

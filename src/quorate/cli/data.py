@@ -12,7 +12,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.transfer_display import TransferDisplay
-from quorate.model.grant import DID
+from quorate.model.users.grant import DID
 from quorate.scripts.excluded_files import Sieve
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import render
-from quorate.model.model_split import RECOVERED_PERCENT_MAX
+from quorate.model.job_parts.model_split import RECOVERED_PERCENT_MAX
 
 if TYPE_CHECKING:
     from quorate.client.split.split_model import Split

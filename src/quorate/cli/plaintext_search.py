@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.model.assignment import Assignment
-from quorate.model.codec import decode
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import decode
 from quorate.model.units import NodeId
 from quorate.node.deployment.control import node_ids
 

@@ -24,7 +24,7 @@ from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.publishing import rerunning
 from quorate.publishing.differences import describe_numbers
 from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_bundle_terms

@@ -16,12 +16,12 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import render
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
-from quorate.model.discovery import WANTED
+from quorate.model.market.discovery import WANTED
 from quorate.model.program import NATIVE, Program
-from quorate.model.workspace import NO_WORKSPACE
+from quorate.model.runs.workspace import NO_WORKSPACE
 
 if TYPE_CHECKING:
-    from quorate.model.views import Quote
+    from quorate.model.responses.views import Quote
 
 OFFERED_WITHIN_S = 5.0
 

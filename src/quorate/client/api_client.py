@@ -38,10 +38,10 @@ from quorate.errors import (
 )
 from quorate.home.config import check_socket_path
 from quorate.home.paths import start_command
-from quorate.model.access import DoorAddress, SignIn, SignInOrder
-from quorate.model.monitoring_views import JobChange
+from quorate.model.responses.monitoring_views import JobChange
+from quorate.model.responses.views import JobView
 from quorate.model.units import Digest
-from quorate.model.views import JobView
+from quorate.model.users.access import DoorAddress, SignIn, SignInOrder
 
 ANSWER_S = 60.0
 """How long the node may take to answer, beyond the time that it was asked to wait."""

@@ -68,7 +68,17 @@ from quorate.home.config import home_folder, load_genesis
 from quorate.home.paths import FIRST_JOBS, spans_machines
 from quorate.language.host import Call
 from quorate.language.state import EMPTY_STATE
-from quorate.model.admission_views import (
+from quorate.model.contracts.contract import Contract
+from quorate.model.contracts.contract_call import CallOutcome
+from quorate.model.contracts.evm import EvmReceipt
+from quorate.model.demands import Proof
+from quorate.model.dispute import Case
+from quorate.model.job_parts.dataset import DataSet
+from quorate.model.market.friends import FriendOrder, FriendView, Repayment
+from quorate.model.market.score_feed import NEWEST, ScoreFeed
+from quorate.model.outcome import Outcome, Receipt
+from quorate.model.payments.money import AccountView, Move
+from quorate.model.responses.admission_views import (
     USUAL_MINUTES,
     InvitationOrder,
     InvitationView,
@@ -77,24 +87,8 @@ from quorate.model.admission_views import (
     RemovalOrder,
     RemovalView,
 )
-from quorate.model.codec import decode
-from quorate.model.contract import Contract
-from quorate.model.contract_call import CallOutcome
-from quorate.model.dataset import DataSet
-from quorate.model.demands import Proof
-from quorate.model.dispute import Case
-from quorate.model.evm import EvmReceipt
-from quorate.model.friends import FriendOrder, FriendView, Repayment
-from quorate.model.money import AccountView, Move
-from quorate.model.monitoring_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
-from quorate.model.outcome import Outcome, Receipt
-from quorate.model.output import ArrayOutcome, Output
-from quorate.model.score_feed import NEWEST, ScoreFeed
-from quorate.model.submission import Await
-from quorate.model.tensors import TENSORS
-from quorate.model.transaction import ContractHead, DepositStake, TakeStake, TransferCredits
-from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest, JobId
-from quorate.model.views import (
+from quorate.model.responses.monitoring_views import BackupView, Counts, JobChange, Period, ProviderList, Timeline
+from quorate.model.responses.views import (
     DISAGREE,
     DeploymentQuote,
     Explanation,
@@ -106,6 +100,12 @@ from quorate.model.views import (
     Quote,
     Ready,
 )
+from quorate.model.runs.output import ArrayOutcome, Output
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.serialization.codec import decode
+from quorate.model.submission import Await
+from quorate.model.transaction import ContractHead, DepositStake, TakeStake, TransferCredits
+from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest, JobId
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of_keys
 
@@ -119,9 +119,9 @@ if TYPE_CHECKING:
     from quorate.client.policies import OwnPolicies
     from quorate.client.teams.access import Access
     from quorate.client.teams.team import TeamClient
-    from quorate.model.market_views import MarketOrder, MarketView
-    from quorate.model.node_departure import DepartureView, ServiceView
-    from quorate.model.provider_price_views import PriceView
+    from quorate.model.networks.node_departure import DepartureView, ServiceView
+    from quorate.model.responses.market_views import MarketOrder, MarketView
+    from quorate.model.responses.provider_price_views import PriceView
     from quorate.scripts.job_files import Named
 
 WAIT_MS = 10_000
@@ -1317,7 +1317,7 @@ class Client(ProductNamespaces):
             The prices after the change.
         """
         from quorate.api.endpoints.prices import own_price, set_price
-        from quorate.model.provider_price_views import PriceOrder
+        from quorate.model.responses.provider_price_views import PriceOrder
 
         order = PriceOrder(floor_micro, standing_micro, auto, proof_micro, proves)
         if order == PriceOrder():

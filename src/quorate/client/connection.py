@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import h11
 
 from quorate.errors import InvalidField, TooLarge
-from quorate.model.access import DoorAddress
+from quorate.model.users.access import DoorAddress
 
 CONNECT_S = 5.0
 READ_BYTES = 1 << 18

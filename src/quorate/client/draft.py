@@ -19,19 +19,19 @@ from quorate.execute.runtimes.published import is_preloaded
 from quorate.market.slot_waits import SLOT_WAIT_MS
 from quorate.model import job as model
 from quorate.model.buying import Buy
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import ContractCall
-from quorate.model.dataset import DataUse
+from quorate.model.contracts.contract_call import ContractCall
 from quorate.model.demands import Demands, Proof, Timeouts
-from quorate.model.job_labels import UNLABELLED, Cause, JobLabels, require_labels
 from quorate.model.job_listing import checked_name
-from quorate.model.large_files import LocalFile
-from quorate.model.model_split import SplitTerms
+from quorate.model.job_parts.dataset import DataUse
+from quorate.model.job_parts.job_labels import UNLABELLED, Cause, JobLabels, require_labels
+from quorate.model.job_parts.model_split import SplitTerms
+from quorate.model.job_parts.resources import Resources
 from quorate.model.program import Program
-from quorate.model.resources import Resources
-from quorate.model.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.workspace import RunFile, RunInput
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, Digest, Fuel, MicroCredits, Millis
-from quorate.model.workspace import RunFile, RunInput
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_named
 from quorate.verify.methods import method_of

@@ -38,17 +38,17 @@ from quorate.market.offer_fit import broken_terms, misfit
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.evidence_verifier import Directory, EvidenceVerifier
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
-from quorate.model.channel import ChannelOpened, Funding
-from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Demands
 from quorate.model.enclave import MemberEvidence
 from quorate.model.job import Job
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.payments.channel import ChannelOpened, Funding
+from quorate.model.payments.ticket import TicketSales, TicketsSold
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.submission import Draw, Draws
-from quorate.model.ticket import TicketSales, TicketsSold
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.verify.methods import method_of
 

@@ -22,7 +22,10 @@ from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.errors import InvalidField, NotAllowed, PolicyRefused, UnknownBlob
-from quorate.model.grant import (
+from quorate.model.responses.views import Ids
+from quorate.model.transaction import ContractHead
+from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest, JobId, Millis, NodeId
+from quorate.model.users.grant import (
     GRANT_DAYS,
     GRANT_DAYS_MAX,
     GRANT_DOMAIN,
@@ -33,9 +36,6 @@ from quorate.model.grant import (
     account_of,
     did_of,
 )
-from quorate.model.transaction import ContractHead
-from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest, JobId, Millis, NodeId
-from quorate.model.views import Ids
 
 
 class GrantsClient:

@@ -24,8 +24,8 @@ from quorate.client.typed_numbers import whole_number
 from quorate.errors import ContradictoryOptions, InvalidField, MissingPackage, PolicyRefused, QuorateError
 from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
+from quorate.model.runs.workspace import path_fault
 from quorate.model.units import MIB
-from quorate.model.workspace import path_fault
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import choose_proof, method_named

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from quorate.execute.starter_packing import STARTER
 from quorate.files.job_paths import JobFolders
 from quorate.model.program import Program
-from quorate.model.workspace import RunFile
+from quorate.model.runs.workspace import RunFile
 
 Choices = tuple[tuple[Program, bytes], ...]
 

@@ -12,9 +12,9 @@ from typing import NamedTuple
 from quorate.api import endpoints
 from quorate.client.api_client import ApiClient
 from quorate.errors import NoNetwork, PeerError
-from quorate.model.live_log import PROGRESS_MAX, STREAMS, StreamName
+from quorate.model.responses.views import LivePart, LiveView, MemberPulse
+from quorate.model.runs.live_log import PROGRESS_MAX, STREAMS, StreamName
 from quorate.model.units import Digest, NodeId
-from quorate.model.views import LivePart, LiveView, MemberPulse
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of_keys
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 from quorate.client.drafting.lane_choice import open_lanes
 from quorate.errors import PeerError, UserError, WorldError
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.program import NATIVE
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
     from quorate.scripts.request import RunRequest
 
 

@@ -10,7 +10,7 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork
 from quorate.home.config import load_genesis, read_settings
 from quorate.home.paths import DOOR, is_of_tenant
-from quorate.model.access import DoorAddress
+from quorate.model.users.access import DoorAddress
 
 ADDRESS_FILE = "door.json"
 

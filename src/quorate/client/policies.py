@@ -22,11 +22,11 @@ from quorate.client.wall_clock import now_ms
 from quorate.credentials.verify import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
 from quorate.files.private import await_lock, replace_file, world_error
 from quorate.home.trust_store import TrustStore
-from quorate.model.grant import did_of
 from quorate.model.job import Job
 from quorate.model.offer import Offer
-from quorate.model.policy_views import FactsWanted, PolicyView, ShownOffer
+from quorate.model.responses.policy_views import FactsWanted, PolicyView, ShownOffer
 from quorate.model.submission import Draws
+from quorate.model.users.grant import did_of
 from quorate.policy.facts import Fields, JobQuestion, job_facts, offer_facts
 from quorate.policy.rulebook import Rulebook, view_of
 from quorate.policy.rules import decide_each

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from quorate.client.keys.sealing import Parties
     from quorate.client.secure_sum import SecureSum
     from quorate.execute.models.split.worker_messages import FirstLayers
-    from quorate.model.views import Quote
+    from quorate.model.responses.views import Quote
     from quorate.mpc.blame import Blame
     from quorate.privacy.tier import Tier
     from quorate.products.anonymity.client.anonymous import AnonymousClient

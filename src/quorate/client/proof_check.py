@@ -12,7 +12,7 @@ from quorate.client.formatting.run_endings import too_long
 from quorate.client.results.result import Result
 from quorate.errors import BadProof, InvalidField
 from quorate.model.outcome import Receipt
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.receipt.proofs import SEAL, proof_digest
 from quorate.receipt.verify import ProofAtHand, check, check_result

@@ -19,7 +19,7 @@ from quorate.home.config import home_folder, load_genesis
 from quorate.home.paths import DOOR
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import own_registration
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 
 ALLOWANCE_MICRO = 200_000_000
 """Every payment to a pseudonym has this amount, so that the amount links nothing."""

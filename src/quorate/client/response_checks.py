@@ -8,8 +8,8 @@ from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment, PolicyRefused, QuorateError, cause_and_fix
 from quorate.model.network import Genesis
+from quorate.model.responses.views import JobView, NetworkView, NodeView
 from quorate.model.units import NodeId, digest_named
-from quorate.model.views import JobView, NetworkView, NodeView
 
 
 def require_job(answered: str, asked: str) -> None:

@@ -18,8 +18,8 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.result import Result
 from quorate.errors import MalformedBytes, QuorateError
 from quorate.guest.chunks import ENDS
+from quorate.model.responses.views import JobView
 from quorate.model.units import JobId
-from quorate.model.views import JobView
 
 LISTING_S = 2.0
 """How long a list waits for results that this client has never opened. The next list continues with the rest."""

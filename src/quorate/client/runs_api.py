@@ -37,10 +37,10 @@ from quorate.client.results.large_files import NodeSource, list_contents, measur
 from quorate.client.results.result import Result
 from quorate.client.user_warnings import describe_refutation
 from quorate.files.file_formatting import some
-from quorate.model import json_form
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.views import JobView
-from quorate.model.workspace import FILES_MAX
+from quorate.model.responses.views import JobView
+from quorate.model.runs.workspace import FILES_MAX
+from quorate.model.serialization import json_form
 from quorate.receipt.verify import to_json
 from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof
 

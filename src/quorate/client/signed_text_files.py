@@ -15,9 +15,9 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadText, TooFewSignatures, UserError
 from quorate.files.saved_text import decode_text, read_bytes, read_text
 from quorate.files.tilde import expanded
-from quorate.model.grant import did_of
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
+from quorate.model.users.grant import did_of
 from quorate.texts.signed import ENVELOPE_BYTES_MAX, Resolver, SignedText, read_signed
 from quorate.texts.strict_parsers import TEXT_BYTES_MAX
 

@@ -6,7 +6,7 @@ import sys
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
 
 def print_warning(line: str) -> None:

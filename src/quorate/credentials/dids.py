@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from quorate.crypto.did import did_key, parse_did_key
 from quorate.crypto.signing import UNDATED_MS
 from quorate.errors import BadCredential, PeerError, RevokedCredential
-from quorate.model.identity import KeyBundle, Suite
+from quorate.model.signing.identity import KeyBundle, Suite
 from quorate.texts.strict_parsers import moment_of, ms_of, read_json, typed
 
 DOCUMENT_BYTES_MAX = 64 * 1024

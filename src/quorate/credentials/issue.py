@@ -10,8 +10,8 @@ from quorate.credentials.sd_jwt_library import IssuerKey
 from quorate.credentials.token_parser import CREDENTIAL_BYTES_MAX, FILE_PREFIX, KINDS, RESERVED, TYPE_PREFIX
 from quorate.credentials.verify import STATUSES, Claims
 from quorate.errors import InvalidField, RevokedCredential, TooLarge
-from quorate.model.credential_views import CredentialStatus
-from quorate.model.grant import DID
+from quorate.model.responses.credential_views import CredentialStatus
+from quorate.model.users.grant import DID
 
 PLACES = 65_536
 """So many credentials fit into the status list of one issuer."""

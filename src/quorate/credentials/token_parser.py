@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args
 import msgspec
 
 from quorate.errors import BadCredential
-from quorate.model.credential_views import CredentialKind
+from quorate.model.responses.credential_views import CredentialKind
 
 CREDENTIAL_BYTES_MAX = 4096
 LIST_BYTES_MAX = 64 * 1024

@@ -19,8 +19,8 @@ from quorate.credentials import sd_jwt_library
 from quorate.credentials.dids import Documents, PublicJwk, day_of, keys_of, require_in_force, signing_key
 from quorate.credentials.token_parser import KINDS, RESERVED, TYPE_PREFIX, CredentialFields, ListText, read_credential
 from quorate.errors import BadCredential, MissingExtra, RevokedCredential
-from quorate.model.credential_views import CredentialStatus
-from quorate.model.identity import KeyBundle
+from quorate.model.responses.credential_views import CredentialStatus
+from quorate.model.signing.identity import KeyBundle
 
 STATUSES: tuple[CredentialStatus, ...] = ("valid", "revoked", "suspended")
 """In the order of their numbers in a status list."""

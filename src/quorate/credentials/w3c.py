@@ -14,7 +14,7 @@ from quorate.credentials.dids import WEB
 from quorate.credentials.issue import PLACES
 from quorate.credentials.token_parser import TYPE_PREFIX
 from quorate.credentials.verify import STATUSES, ProvedClaims
-from quorate.model.credential_views import CredentialStatus
+from quorate.model.responses.credential_views import CredentialStatus
 from quorate.texts.strict_parsers import moment_of
 
 BASE_CONTEXT = "https://www.w3.org/ns/credentials/v2"

@@ -15,9 +15,9 @@ from quorate.crypto import merkle
 from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.crypto.signing import Identity, verify
 from quorate.errors import BadSignature, InvalidField
-from quorate.model.identity import KeyBundle
-from quorate.model.signature import BATCH_MAX, SALT_BYTES, Signature, Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import BATCH_MAX, SALT_BYTES, Signature, Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 
 STAMP_DOMAIN = "stamp"

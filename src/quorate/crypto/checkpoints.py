@@ -13,10 +13,10 @@ from quorate.crypto.digests import remembered_digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id, verify
 from quorate.errors import BadSignature
 from quorate.model.agreement import LedgerTrust
-from quorate.model.codec import decode
 from quorate.model.network import Checkpoint, Genesis
-from quorate.model.sentence_wording import SHOWN, Wording
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.sentences.sentence_wording import SHOWN, Wording
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import NodeId
 from quorate.model.validators import EVM_KEY_BYTES, Handover, RetireSequencer, ValidatorSeat, ValidatorSet
 

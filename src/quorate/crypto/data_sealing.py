@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from quorate.crypto.digests import KEY_BYTES, digest, keyed, value_digest
 from quorate.errors import BadSeal
-from quorate.model.dataset import BLOCK_BYTES, CHUNK_BLOCKS, SEALED_BLOCK_BYTES, ChunkList, DataSet, DataUse
-from quorate.model.large_files import LargeFiles
+from quorate.model.job_parts.dataset import BLOCK_BYTES, CHUNK_BLOCKS, SEALED_BLOCK_BYTES, ChunkList, DataSet, DataUse
+from quorate.model.runs.large_files import LargeFiles
 from quorate.model.units import Digest
 
 _NONCE_BYTES = 12

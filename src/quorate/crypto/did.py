@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from quorate.crypto.signing import UNDATED_MS, check_bundle
 from quorate.errors import InvalidField, MalformedBytes
-from quorate.model.codec import decode, encode
-from quorate.model.identity import KeyBundle, Suite
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import KeyBundle, Suite
 
 PREFIX = "did:key:z"
 DID_CHARS_MAX = 5000

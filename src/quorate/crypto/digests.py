@@ -14,7 +14,7 @@ from typing import IO, Any
 
 from blake3 import blake3
 
-from quorate.model.codec import Value, encode, type_tag
+from quorate.model.serialization.codec import Value, encode, type_tag
 from quorate.model.units import DIGEST_BYTES, Digest
 
 KEY_BYTES = 32

@@ -25,8 +25,8 @@ from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
 from quorate.crypto.wrapping import SealKey, unwrap, wrap
 from quorate.errors import BadSeal, BadSignature
-from quorate.model.codec import decode, encode
-from quorate.model.identity import KeyBundle
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import NodeId
 
 ASK, GRANT, SEALED = b"a", b"g", b"s"

@@ -24,9 +24,9 @@ from nacl.exceptions import BadSignatureError
 from quorate.crypto import accelerator
 from quorate.crypto.digests import KEY_BYTES, digest, value_digest
 from quorate.errors import BadSignature, InvalidField, MalformedBytes, PolicyRefused
-from quorate.model.codec import Value, decode, encode, type_tag, type_tag_in
-from quorate.model.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBundle, Suite
 from quorate.model.protocols import Since
+from quorate.model.serialization.codec import Value, decode, encode, type_tag, type_tag_in
+from quorate.model.signing.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBundle, Suite
 from quorate.model.units import Digest, Hash, KeyBytes, Millis, Ms, Node, NodeId
 
 UNDATED_MS = Millis(0)

@@ -14,7 +14,7 @@ from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import WrongKey
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 
 
 class JobSeeds(NamedTuple):

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadSeal, InvalidField, MalformedBytes
-from quorate.model.codec import Value, decode, encode
+from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.units import Bytes32, Digest, Hash, Node
 
 _SUITE = hpke.Suite(hpke.KEM.MLKEM768_X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_256_GCM)

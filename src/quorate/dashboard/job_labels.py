@@ -12,10 +12,10 @@ from quorate.client.formatting.units import duration, money, short
 from quorate.dashboard.page import Care, Headline, Tone, sentence
 from quorate.errors import StateConflict
 from quorate.model.job import JobLimits
-from quorate.model.monitoring_views import StepView, Timeline
-from quorate.model.mpc_owners import OWNERS_MEDIA
 from quorate.model.program import BYTECODE, CONTAINER, FUNCTION, NATIVE, PINNED_CONTAINER, RUNTIME
-from quorate.model.views import JobView
+from quorate.model.responses.monitoring_views import StepView, Timeline
+from quorate.model.responses.views import JobView
+from quorate.model.shares.mpc_owners import OWNERS_MEDIA
 from quorate.privacy.tiers import tier_in_view
 from quorate.verify.methods import method_named
 

@@ -35,9 +35,9 @@ from quorate.errors import (
     WrongResult,
 )
 from quorate.model.claim import Vote
-from quorate.model.codec import decode
-from quorate.model.contract_call import CALL_OUTCOME, CallOutcome
-from quorate.model.views import JobView
+from quorate.model.contracts.contract_call import CALL_OUTCOME, CallOutcome
+from quorate.model.responses.views import JobView
+from quorate.model.serialization.codec import decode
 from quorate.privacy.tiers import tier_in_view
 from quorate.receipt.verify import ProofAtHand, ReceiptCheck, check
 from quorate.verify.stark.statements import format_statement

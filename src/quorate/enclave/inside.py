@@ -14,9 +14,9 @@ from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Engine
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import KINDS, kind_of
-from quorate.model.codec import decode
 from quorate.model.job import Job
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
 from quorate.privacy.sealed_programs import open_modules
 from quorate.privacy.tier import Place

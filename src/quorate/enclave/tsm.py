@@ -15,7 +15,7 @@ from quorate.attestation.certificate_chains import unwrapped
 from quorate.errors import QuorateError, WorldError
 from quorate.files.saved_text import read_bytes
 from quorate.model.attestation import COLLATERAL_BYTES_MAX, Attestation, HardwareFamily
-from quorate.model.codec import decode, encode
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.text_encodings import as_utf8
 
 REPORTS = Path("/sys/kernel/config/tsm/report")

@@ -26,8 +26,8 @@ from quorate.execute.packages.pip_settings import CERTIFICATE_FIX, read_pip_opti
 from quorate.files.file_formatting import some
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
+from quorate.model.locks.wheel_lock import WHEELS_BYTES_MAX
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import WHEELS_BYTES_MAX
 
 if TYPE_CHECKING:
     from quorate.execute.packages.transfers import Opener

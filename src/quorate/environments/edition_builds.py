@@ -12,7 +12,7 @@ from quorate.execute.native.editions import Edition
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.package_builds import BuildFailed, BuildNote, BuildRecipe
 from quorate.execute.native.store import NativeStore
-from quorate.model.source_lock import PackageBuild, SourceLock, select_for_build
+from quorate.model.locks.source_lock import PackageBuild, SourceLock, select_for_build
 
 
 def rebuild_lock(lock: SourceLock, edition: Edition, note: Callable[[str], None]) -> SourceLock:

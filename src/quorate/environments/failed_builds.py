@@ -10,7 +10,7 @@ import msgspec
 from quorate.environments.stored_json import store_json
 from quorate.execute.native.package_builds import BuildFailed, BuildRecipe, PackageBuilder
 from quorate.files.user_cache import cache_folder
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 
 
 def has_failed(recipe: BuildRecipe) -> bool:

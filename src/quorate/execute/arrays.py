@@ -16,8 +16,8 @@ import msgspec
 from quorate.errors import InvalidField, QuorateError
 from quorate.execute.engine import REPEAT_TIME_FACTOR, Batch, Engine, Execution, Glimpse, RunEnd, Saves, Task
 from quorate.model.job import ELEMENT_FUEL_MIN
-from quorate.model.live_log import PROGRESS_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.live_log import PROGRESS_MAX
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 BATCH_ELEMENTS = 64

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from quorate.errors import BadContract
 
 if TYPE_CHECKING:
-    from quorate.model.contract import Contract
+    from quorate.model.contracts.contract import Contract
 
 WASM_MAGIC = b"\0asm"
 

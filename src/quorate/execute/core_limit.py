@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from quorate.errors import InvalidField
 from quorate.execute.arrays import array_id_of
 from quorate.execute.engine import Batch, Engine, Execution, Glimpse, Task
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 BETWEEN_BATCHES_S = 0.1
 """How long an array keeps its cores while it has no batch in the engine."""

@@ -13,12 +13,12 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.execute.allowance import Allowance
-from quorate.model.dataset import DATA_BYTES_MAX
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import DATA_BYTES_MAX
 from quorate.model.program import FIRST_ENGINE, TIER_LIMITS
-from quorate.model.trap import RunStatus
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFiles, Workspace
 from quorate.model.units import LARGE_MEMORY_BYTES_MAX, LOG_BYTES_MAX, MIB, Digest
-from quorate.model.workspace import NO_WORKSPACE, RunFiles, Workspace
 
 WASM_PAGE_BYTES = 65_536
 FUEL_MAX = 2**62

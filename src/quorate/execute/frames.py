@@ -14,9 +14,9 @@ import msgspec
 
 from quorate.errors import MalformedBytes, QuorateError
 from quorate.execute.engine import Limits, RunEnd
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFiles, Workspace
 from quorate.model.units import KIB, MIB
-from quorate.model.workspace import RunFiles, Workspace
 
 FRAME_BYTES_MAX = 128 * MIB
 UNANSWERED = 0

@@ -14,14 +14,14 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, Fix, MalformedBytes, Options
 from quorate.execute.engine import Batch, BlockSource, Execution, Limits, Module, Task
-from quorate.model.codec import decode
 from quorate.model.job import JobCore
-from quorate.model.output import ArrayInput, ElementOutcome
+from quorate.model.job_parts.resources import Resources
 from quorate.model.program import FIRST_ENGINE, SECOND_ENGINE, Program
-from quorate.model.resources import Resources
-from quorate.model.sentence_wording import Wording
+from quorate.model.runs.output import ArrayInput, ElementOutcome
+from quorate.model.runs.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
+from quorate.model.sentences.sentence_wording import Wording
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB, Digest
-from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunInput, Workspace
 
 if TYPE_CHECKING:
     from quorate.mpc.frames import Trio

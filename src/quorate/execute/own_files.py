@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.engine import Task
-from quorate.model.codec import decode
-from quorate.model.workspace import RunInput
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 
 OWN_FILES = " with own files"
 OWN_FILES_PROTOCOL = 13

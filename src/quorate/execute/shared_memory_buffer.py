@@ -16,7 +16,7 @@ from quorate.errors import WorldError
 from quorate.execute import linux_calls
 from quorate.execute.engine import Glimpse, Tail
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.live_log import PROGRESS_MAX, STREAMS, TAIL_BYTES
+from quorate.model.runs.live_log import PROGRESS_MAX, STREAMS, TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 
 _STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _NOTICE, _FUEL, _FUEL_CPU_MS, _WORDS = 0, 1, 2, 3, 5, 7, 8, 9, 10

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.guest import starter
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 
 STARTER = PACKAGES + "start.py"
 GUEST_PACKAGE = PACKAGES + "quorate/"

@@ -40,9 +40,9 @@ from quorate.execute.wasm.settings import ensure_stack
 from quorate.execute.wasm.wasi.data_sets import RecentBlocks
 from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
-from quorate.model.trap import FAILURES
+from quorate.model.runs.trap import FAILURES
+from quorate.model.runs.workspace import files_bytes
 from quorate.model.units import Digest
-from quorate.model.workspace import files_bytes
 
 if TYPE_CHECKING:
     from quorate.execute.runtimes.mapped import MappedRuntime

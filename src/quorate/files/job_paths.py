@@ -11,7 +11,7 @@ import posixpath
 import re
 from typing import NamedTuple
 
-from quorate.model.workspace import PATH_BYTES_MAX, RESERVED_NAMES
+from quorate.model.runs.workspace import PATH_BYTES_MAX, RESERVED_NAMES
 
 OUTSIDE = ".outside/"
 NAMELESS_HOME = "/_home"

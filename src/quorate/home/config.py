@@ -24,8 +24,8 @@ from quorate.errors import ContradictoryOptions, InvalidField, NoNetwork, PathTo
 from quorate.files.saved_text import read_text
 from quorate.home.home_format import format_of, require_usable
 from quorate.home.paths import home_path, spans_machines
-from quorate.model.addresses import LinkKind
 from quorate.model.network import Genesis, read_genesis
+from quorate.model.nodes.addresses import LinkKind
 from quorate.model.offer import DeviceClass
 from quorate.model.units import MIB, Count
 
@@ -94,7 +94,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     region: str = "local"
     device_class: DeviceClass = "Gateway"
     device_profile: str = ""
-    """A name from `model/device_profiles.py`, or empty."""
+    """A name from `model/nodes/device_profiles.py`, or empty."""
     yield_to: Literal["all", "desktop"] | msgspec.UnsetType = msgspec.UNSET
     """Jobs get only the processor time that these programs leave. It is saved only if set, for earlier releases."""
     slots: int = 2

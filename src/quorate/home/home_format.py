@@ -15,7 +15,7 @@ from typing import NamedTuple
 from quorate import __version__
 from quorate.errors import MalformedBytes, OtherVersion
 from quorate.home.paths import FORMAT, FORMAT_FILE
-from quorate.model.codec import entry_in, type_tag_in
+from quorate.model.serialization.codec import entry_in, type_tag_in
 
 FORMAT_BYTES_MAX = 256
 CARRIED = ".carried"

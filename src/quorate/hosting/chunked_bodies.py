@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from quorate.hosting.merkle_dag import Branch, Pieces, build_file_branch, put_file, read_file
+from quorate.model.services.web import REQUEST_BYTES_MAX, ChunkedBody, WebReply, WebRequest, sentence
 from quorate.model.units import MIB
-from quorate.model.web import REQUEST_BYTES_MAX, ChunkedBody, WebReply, WebRequest, sentence
 
 
 def put_body(pieces: Pieces, body: bytes) -> ChunkedBody:

@@ -14,10 +14,10 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.errors import BadSignature
 from quorate.hosting.keys import ServiceKey, has_signed
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, FOLDER, RELEASE, Branch
-from quorate.model.codec import Value
-from quorate.model.service import ServiceRecord
-from quorate.model.service_reads import AskRead, ReadMoment, ReadStatement
-from quorate.model.service_slot import (
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_reads import AskRead, ReadMoment, ReadStatement
+from quorate.model.services.service_slot import (
     AgreedSlot,
     LeafProof,
     MessageOutcome,
@@ -29,8 +29,8 @@ from quorate.model.service_slot import (
     SignedLead,
     SlotEntry,
 )
+from quorate.model.services.web import WebReply
 from quorate.model.units import Digest, Fuel, Millis
-from quorate.model.web import WebReply
 
 
 def build_first_head(service: Digest) -> ServiceHead:

@@ -12,9 +12,9 @@ from nacl.exceptions import BadSignatureError
 from quorate.crypto.digests import KEY_BYTES, digest, keyed, value_digest
 from quorate.crypto.wrapping import SealKey, unwrap, wrap
 from quorate.errors import BadSeal
-from quorate.model.codec import Value
-from quorate.model.service import ServiceRecord, ServiceSeat
-from quorate.model.service_release import GiveServiceKey
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import ServiceRecord, ServiceSeat
+from quorate.model.services.service_release import GiveServiceKey
 from quorate.model.units import Digest
 
 NONCE_BYTES = 12

@@ -12,8 +12,8 @@ from typing import NamedTuple, Protocol
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, UnknownBlob
-from quorate.model.codec import decode, encode
-from quorate.model.service_release import FolderItem, FolderListing, Release
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service_release import FolderItem, FolderListing, Release
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, KIB, Digest
 
 DATA_BYTES = 64 * KIB

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from quorate.model.offer import HostingOffer
 from quorate.model.protocols import Rules
-from quorate.model.service import ServiceRecord
-from quorate.model.service_slot import ServiceHead
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_slot import ServiceHead
 from quorate.model.units import AMOUNT_MAX, DAY_MS, MIB, MINUTE_MS, MicroCredits, Millis, NodeId
 
 DAY_MINUTES = DAY_MS // MINUTE_MS

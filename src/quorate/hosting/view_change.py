@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from quorate.hosting.head_chain import is_agreed, is_signed_by_leader
 from quorate.hosting.keys import has_signed
-from quorate.model.service import ServiceRecord
-from quorate.model.service_slot import Milestone, SignedVow, Vow
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_slot import Milestone, SignedVow, Vow
 from quorate.model.units import Digest, NodeId
 
 

@@ -21,12 +21,12 @@ from quorate.market.juries import undisclosed
 from quorate.market.matching import term_ms
 from quorate.market.offer_fit import require_showable
 from quorate.model.demands import OWN_SEQUENCER, operators_named
-from quorate.model.identity import POST_QUANTUM
 from quorate.model.job import NO_PRIORITY, Job, JobCore
+from quorate.model.job_parts.resources import require_time_to_travel
 from quorate.model.network import LIMITS_MAX, TERM_MS_MAX, Genesis, check_caps
 from quorate.model.offer import DEVICE_CLASSES
 from quorate.model.program import TIER_LIMITS
-from quorate.model.resources import require_time_to_travel
+from quorate.model.signing.identity import POST_QUANTUM
 from quorate.model.units import MIB, ROUNDS_MAX, Digest, Millis
 from quorate.privacy.sealed_programs import require_sealable
 from quorate.privacy.tiers import tier_of

@@ -7,11 +7,11 @@ from collections.abc import Callable
 from functools import lru_cache, partial
 
 from quorate.model.agreement import Agreement
-from quorate.model.codec import V, decode
 from quorate.model.job import Job
 from quorate.model.network import Checkpoint
+from quorate.model.serialization.codec import V, decode
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Proven
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import KIB
 
 SMALL_BYTES_MAX = 32 * KIB

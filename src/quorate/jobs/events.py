@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.model.codec import Value
+from quorate.model.serialization.codec import Value
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import NodeId
 
 

@@ -9,9 +9,9 @@ import re
 from quorate.jobs.requester.state import GOODBYE, JobState, Note, Round, Slot
 from quorate.jobs.requester.timeouts import name_running_timeout, phase_deadline
 from quorate.market.matching import Removal
+from quorate.model.responses.views import Explanation, Member, NoteView, RemovedNode
 from quorate.model.units import Millis
 from quorate.model.verdict import Tally
-from quorate.model.views import Explanation, Member, NoteView, RemovedNode
 
 REMOVED = re.compile(r'rule (?P<rule>[a-z ]{1,32}(?:"[^"]*")?) removed (?P<node>[0-9a-f]{8}): it (?P<why>.*)', re.S)
 NEVER = 1 << 61

@@ -6,8 +6,8 @@ from __future__ import annotations
 from quorate.errors import ContradictoryOptions
 from quorate.execute.kinds import kind_of
 from quorate.model.job import JobCore
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.program import Program
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import KIB, MIB
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_of

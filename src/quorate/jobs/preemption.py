@@ -10,7 +10,7 @@ from quorate.market.offer_book import Listing
 from quorate.market.reservations import STOPPABLE_PER_MILLE, for_nothing, minute_micro, stoppable
 from quorate.model.job import JobCore
 from quorate.model.offer import prices_of
-from quorate.model.views import OfferLine, WayLine
+from quorate.model.responses.views import OfferLine, WayLine
 from quorate.verify.methods import method_of
 
 

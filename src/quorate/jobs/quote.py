@@ -34,16 +34,16 @@ from quorate.market.pricing import (
 )
 from quorate.model.agreement import RosterEntry
 from quorate.model.buying import ANSWER_MS, FIRM, NOW
-from quorate.model.codec import encode
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.job import JobCore
-from quorate.model.model_split import SplitTerms, split_lines
+from quorate.model.job_parts.model_split import SplitTerms, split_lines
 from quorate.model.offer import Offer, Prices
 from quorate.model.protocols import rules_among
-from quorate.model.sentence_wording import SHOWN
+from quorate.model.responses.views import OfferLine, Quote, Setting, TierLine, WayLine
+from quorate.model.runs.workspace import RUN_INPUT
+from quorate.model.sentences.sentence_wording import SHOWN
+from quorate.model.serialization.codec import encode
 from quorate.model.units import NodeId
-from quorate.model.views import OfferLine, Quote, Setting, TierLine, WayLine
-from quorate.model.workspace import RUN_INPUT
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import COMPARED, tier_of
 from quorate.receipt.mpc_session import estimate_collusion

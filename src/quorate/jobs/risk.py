@@ -9,7 +9,7 @@ from quorate.market.matching import Match
 from quorate.market.slot_waits import LONG_TIMEOUT_MS_MIN, keeps_waiting_members, may_prefer_idle_providers
 from quorate.model.buying import FIRM
 from quorate.model.job import JobCore
-from quorate.model.views import Risk
+from quorate.model.responses.views import Risk
 from quorate.privacy.tiers import tier_of
 from quorate.verify import collusion_odds
 from quorate.verify.collusion_odds import Odds, panel_odds

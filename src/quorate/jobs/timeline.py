@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.jobs.requester.state import JobState, Round, Slot
-from quorate.model.monitoring_views import StepName, StepView, VoteState
+from quorate.model.responses.monitoring_views import StepName, StepView, VoteState
 
 
 def build_timeline(state: JobState) -> tuple[StepView, ...]:

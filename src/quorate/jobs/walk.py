@@ -30,12 +30,12 @@ from quorate.market.pricing import meter_of, prices_for, spend_at_most
 from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Claim, RoundClose
-from quorate.model.codec import encode
 from quorate.model.job import Job
 from quorate.model.network import Genesis
 from quorate.model.outcome import Delivered, Ending, Outcome, ending_of
+from quorate.model.runs.trap import LATE, common_failure, is_votable
+from quorate.model.serialization.codec import encode
 from quorate.model.settlement import Settlement
-from quorate.model.trap import LATE, common_failure, is_votable
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Verdict
 from quorate.privacy.tier import Place, Sealed

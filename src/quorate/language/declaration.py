@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.crypto.digests import blob_digest
 from quorate.language.binary import ArgumentKind, Binary
 from quorate.language.verify import load
-from quorate.model.contract import Contract, FunctionSignature, Parameter
+from quorate.model.contracts.contract import Contract, FunctionSignature, Parameter
 from quorate.model.units import Digest
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.ledger.state import State, with_account
-from quorate.model.money import MOVEMENTS_MAX, Movement
+from quorate.model.payments.money import MOVEMENTS_MAX, Movement
 from quorate.model.settlement import Settlement
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 

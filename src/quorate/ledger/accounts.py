@@ -16,10 +16,10 @@ from quorate.ledger.state import NO_UPTIME, RETAIN_MS, State, credit_account, re
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.treasury import credit_treasury, is_common_treasury
 from quorate.ledger.uptime_penalties import describe_uptime
-from quorate.model.codec import decode
-from quorate.model.money import MACHINES_MAX, Earnings, Holdings
 from quorate.model.network_membership import UNINVITED
 from quorate.model.offer import Offer
+from quorate.model.payments.money import MACHINES_MAX, Earnings, Holdings
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import DepositStake, PostOffer, TakeStake, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, MicroCredits, NodeId
 

@@ -7,7 +7,7 @@ from quorate.ledger.rate_limits import ANCHORS, FREE_ANCHORS, consume_quota
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import AnchorRecord, State, with_account
 from quorate.ledger.status_codes import Status, refuse_if
-from quorate.model.anchor import LOGS_MAX, Anchor, Anchored
+from quorate.model.history.anchor import LOGS_MAX, Anchor, Anchored
 from quorate.model.units import Digest, Millis, NodeId
 
 

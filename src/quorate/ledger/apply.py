@@ -39,10 +39,10 @@ from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with
 from quorate.ledger.status_codes import NOT_YET, Refusal, Status
 from quorate.ledger.transactions import TRANSACTIONS
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import Value, encode, reading_as, type_tag
-from quorate.model.minimum_protocol import protocol_of
+from quorate.model.networks.upgrade import Upgrade
+from quorate.model.serialization.codec import Value, encode, reading_as, type_tag
+from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.settlement import Settlement
-from quorate.model.upgrade import Upgrade
 
 
 class Applied(NamedTuple):

@@ -25,7 +25,7 @@ from quorate.errors import MalformedBytes
 from quorate.ledger.event_log import Tile
 from quorate.ledger.state import Escrow, State, Taken, replace
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import Value
+from quorate.model.serialization.codec import Value
 from quorate.model.settlement import Settlement
 from quorate.model.units import HOUR_MS
 

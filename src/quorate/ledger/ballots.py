@@ -24,9 +24,9 @@ from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.assignment import Assignment, CancelAck
 from quorate.model.claim import Commit, DeliveryAck, Opening, RoundAbort, RoundClose
-from quorate.model.codec import V, decode
 from quorate.model.offer import Prices
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import V, decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 from quorate.verify.claims import is_valid_opening
 from quorate.verify.methods import method_of

@@ -15,8 +15,8 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.threshold_coin import Coin, Complaint, Holders, public_key
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.validator_set import Council
-from quorate.model.codec import decode, encode
-from quorate.model.consensus_port_types import Extension
+from quorate.model.nodes.consensus_port_types import Extension
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, NodeId
 from quorate.model.validators import DRAW_SHARE_BYTES_MAX, DrawShares
 

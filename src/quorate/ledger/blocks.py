@@ -32,12 +32,12 @@ from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import review_validators
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import Part, Value, decode, encode
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.network import Checkpoint, Genesis
+from quorate.model.serialization.codec import Part, Value, decode, encode
 from quorate.model.settlement import Settlement
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import Answer, CloseForced, Expire
 from quorate.model.units import DIGEST_BYTES, MIB, Bytes32, Count, Digest, Hash, Members, Millis, Ms, NodeId, Word
 

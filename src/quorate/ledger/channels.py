@@ -20,8 +20,8 @@ from quorate.ledger.rewards import collect_fee
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import ChannelRecord, State, credit_account, replace, with_account
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
-from quorate.model.signed_statements import Signed
+from quorate.model.payments.channel import CHANNELS_MAX, ChannelDrawn, ChannelOpened, DrawChannel, OpenChannel, Voucher
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 
 

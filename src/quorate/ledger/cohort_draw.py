@@ -28,8 +28,8 @@ from quorate.ledger.status_codes import Refusal
 from quorate.ledger.sureties import bind_sureties, find_uncovered_provider
 from quorate.market.pricing import term_ms_least
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import Value
 from quorate.model.protocols import RULES
+from quorate.model.serialization.codec import Value
 from quorate.model.units import MicroCredits, Millis
 
 NEXT_BLOCK_DRAWS = "the next block draws its members"

@@ -14,12 +14,12 @@ from quorate.ledger.rule import AuthenticatedTx
 from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
-from quorate.model.codec import decode, encode, reading_as
-from quorate.model.identity import KeyBundle
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Signed, quoted
+from quorate.model.networks.upgrade import Upgrade
+from quorate.model.serialization.codec import decode, encode, reading_as
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Signed, quoted
 from quorate.model.units import Digest, NodeId
-from quorate.model.upgrade import Upgrade
 from quorate.model.validators import BlockEntry
 
 REMEMBERED_BYTES_MAX = 2 * BlockEntry.size_max

@@ -21,8 +21,8 @@ from quorate.market.offer_fit import unfit_for
 from quorate.market.outlier_filter import common_engine, dear_above, no_common_engine
 from quorate.market.pricing import call_cost
 from quorate.model.agreement import PanelMembers, Roster
-from quorate.model.contract import Contract
-from quorate.model.ledger_events import PanelDrawn
+from quorate.model.contracts.contract import Contract
+from quorate.model.history.ledger_events import PanelDrawn
 from quorate.model.offer import Offer
 from quorate.model.transaction import DrawPanel, Panel
 from quorate.model.units import AMOUNT_MAX, COHORT_MAX, DAY_MS, ROSTER_MAX, Digest, Millis, NodeId

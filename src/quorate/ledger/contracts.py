@@ -27,17 +27,17 @@ from quorate.ledger.rule import Done, Incoming, require_proof_method
 from quorate.ledger.state import ContractRecord, Escrow, State, credit_account, replace, with_contract
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.pricing import storage_price
-from quorate.model.codec import decode
-from quorate.model.contract import ID_BYTES, Deployment
-from quorate.model.contract_call import Balance, CallOutcome, ContractCall
+from quorate.model.contracts.contract import ID_BYTES, Deployment
+from quorate.model.contracts.contract_call import Balance, CallOutcome, ContractCall
 from quorate.model.demands import Proof
+from quorate.model.history.ledger_events import Deployed
 from quorate.model.job import JobCore, demand_on_members
-from quorate.model.ledger_events import Deployed
 from quorate.model.network import Genesis
-from quorate.model.output import Output
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import CallSettled, Payment
 from quorate.model.transaction import ContractHead, Deploy, Head, Panel
-from quorate.model.trap import RunStatus
 from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
 
 

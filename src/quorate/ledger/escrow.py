@@ -37,12 +37,12 @@ from quorate.market.bonds import fees_micro, paid_days, surety_micro
 from quorate.market.offer_fit import broken_terms, lacks_function
 from quorate.market.pricing import escrow_micro, job_price_at_most, meter_of, priced, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
-from quorate.model.codec import decode
-from quorate.model.contract_call import ContractCall
+from quorate.model.contracts.contract_call import ContractCall
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS, HOUR_MS, ROUNDS_MAX, Digest, JobId
 from quorate.verify.methods import method_of

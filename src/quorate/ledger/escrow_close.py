@@ -44,8 +44,8 @@ from quorate.ledger.state import Escrow, OpenWindows, State, credit_account, wit
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.sureties import release_sureties
 from quorate.ledger.use_reports import add_use_report, awaits_reports, pay_reported_use, stop_use_clock
-from quorate.model.ledger_events import WindowsOpened
-from quorate.model.run_use import ReportUse
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.runs.run_use import ReportUse
 from quorate.model.settlement import Payment, ReputationEvent
 from quorate.model.transaction import Cancel, CloseForced, Expire, Settle
 from quorate.model.units import Digest, Millis

@@ -12,11 +12,11 @@ from hashlib import sha256
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.sealing import public_result_tag
 from quorate.ledger.state import Escrow, State
-from quorate.model.codec import decode
-from quorate.model.evm import EvmExhibit, EvmStatement, EvmTask
+from quorate.model.contracts.evm import EvmExhibit, EvmStatement, EvmTask
 from quorate.model.job import Job, JobCore
-from quorate.model.output import Output
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId
 from quorate.privacy.tiers import tier_of
 

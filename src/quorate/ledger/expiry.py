@@ -14,7 +14,7 @@ from quorate.ledger.immutable_map import K, Table, V
 from quorate.ledger.state import RETAIN_MS, ServiceRow, State, credit_account, replace, with_account, with_service
 from quorate.ledger.treasury import credit_treasury
 from quorate.model.offer import Offer
-from quorate.model.ticket import valid_until_ms
+from quorate.model.payments.ticket import valid_until_ms
 from quorate.model.units import DAY_MS, HOUR_MS, Digest, MicroCredits
 
 LAST_BILL_MS = HOUR_MS

@@ -39,7 +39,7 @@ from quorate.ledger.result_parts import add_result_part, find_undelivered_result
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import Escrow, OpenWindows, State, with_escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.transaction import ForceCommit, ForceReveal, ForceRound, PostResultPart
 from quorate.model.units import ROUNDS_MAX, Millis, NodeId
 

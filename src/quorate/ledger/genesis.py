@@ -12,10 +12,10 @@ from quorate.ledger.state import Account, ContractRecord, Past, State, key_parts
 from quorate.ledger.treasury import make_treasury_common
 from quorate.ledger.validator_set import first_validator_set
 from quorate.market.amount_formatting import in_credits
-from quorate.model.contract import ID_BYTES
-from quorate.model.minimum_protocol import protocol_of
+from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
+from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, Digest, NodeId
 
 

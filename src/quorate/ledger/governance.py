@@ -20,7 +20,8 @@ from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, credit_account
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.treasury import debit_treasury, make_treasury_common
-from quorate.model.governance import (
+from quorate.model.network_membership import UNINVITED, is_name
+from quorate.model.networks.governance import (
     FOUNDER,
     PROPOSAL_MS,
     TREASURY,
@@ -35,7 +36,6 @@ from quorate.model.governance import (
     Propose,
     TreasuryPayment,
 )
-from quorate.model.network_membership import UNINVITED, is_name
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 PROPOSALS_MAX = 64

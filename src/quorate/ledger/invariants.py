@@ -11,7 +11,7 @@ from collections import Counter
 from quorate.errors import InvalidField
 from quorate.ledger.reputation import SCORE_MAX
 from quorate.ledger.state import Escrow, State
-from quorate.model.contract import ID_BYTES
+from quorate.model.contracts.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:

@@ -31,12 +31,12 @@ from quorate.market.outlier_filter import dear_above
 from quorate.market.pricing import price_at_most
 from quorate.model.agreement import Agreement, PanelMembers, Roster
 from quorate.model.buying import FIRM
-from quorate.model.codec import decode
 from quorate.model.dispute import JOB_BYTES_MAX, Case, CaseNews, Dispute
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis
 from quorate.model.offer import Offer
 from quorate.model.protocols import NEWEST, RULES, Rules
+from quorate.model.serialization.codec import decode
 from quorate.model.units import COHORT_MAX, JobId, Millis, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_named

@@ -21,8 +21,10 @@ from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.services import publish_owner_keys
 from quorate.ledger.state import Account, State, with_account
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.channel import DrawChannel
-from quorate.model.key_recovery import (
+from quorate.model.payments.channel import DrawChannel
+from quorate.model.payments.ticket import ANONYMOUS
+from quorate.model.units import Millis, NodeId
+from quorate.model.users.key_recovery import (
     NEW_KEYS_DOMAIN,
     RECOVERY_DOMAIN,
     REPLACEMENTS_MAX,
@@ -33,8 +35,6 @@ from quorate.model.key_recovery import (
     RecoveryPlan,
     ReplaceKeys,
 )
-from quorate.model.ticket import ANONYMOUS
-from quorate.model.units import Millis, NodeId
 
 
 def hold_shares(state: State, call: Incoming[HoldShares]) -> Done:

@@ -13,8 +13,8 @@ from quorate.ledger.escrow_close import require_open_escrow
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import KeptEvent, State, replace, with_account
 from quorate.ledger.status_codes import Status, refuse_if
-from quorate.model.codec import Value, encode
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.serialization.codec import Value, encode
 from quorate.model.transaction import CallRoll, Present
 from quorate.model.units import Millis, NodeId
 

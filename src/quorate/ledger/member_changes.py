@@ -6,12 +6,12 @@ from typing import Any
 
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import KeptEvent, State, replace
-from quorate.model.codec import encode
-from quorate.model.governance import Governors, GovernorsChanged, Proposal, ProposalChanged
-from quorate.model.key_recovery import KeysReplaced
 from quorate.model.network_membership import Joined, Removed
+from quorate.model.networks.governance import Governors, GovernorsChanged, Proposal, ProposalChanged
+from quorate.model.networks.upgrade import Upgraded
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Millis
-from quorate.model.upgrade import Upgraded
+from quorate.model.users.key_recovery import KeysReplaced
 
 MemberChange = Joined | Removed | KeysReplaced | Upgraded | GovernorsChanged | ProposalChanged
 

@@ -19,11 +19,11 @@ from quorate.ledger.rate_limits import FALSE_NOTES, MOVES, check_quota, consume_
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import KeptEvent, NoteRow, NoteTree, State, credit_account, replace, with_account
 from quorate.ledger.status_codes import Status, refuse_if
-from quorate.model.codec import decode, encode
 from quorate.model.job import Job
-from quorate.model.note import NOTE_FEE_MICRO, PAGE_LEAVES, AddNote, NoteAdded, NoteKind, NoteSpent, SpendNote
-from quorate.model.ticket import AMOUNTS_MICRO, ANONYMOUS
-from quorate.model.trap import RunStatus
+from quorate.model.payments.note import NOTE_FEE_MICRO, PAGE_LEAVES, AddNote, NoteAdded, NoteKind, NoteSpent, SpendNote
+from quorate.model.payments.ticket import AMOUNTS_MICRO, ANONYMOUS
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.verify.stark import notes
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.ledger.stakes import list_hosted_services
 from quorate.ledger.state import Escrow, State, Undrawn
-from quorate.model.node_departure import OBLIGATIONS_MAX, AskObligations, Obligation, Obligations
+from quorate.model.networks.node_departure import OBLIGATIONS_MAX, AskObligations, Obligation, Obligations
 from quorate.model.units import NodeId
 
 

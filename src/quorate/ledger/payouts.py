@@ -31,7 +31,7 @@ from quorate.ledger.status_codes import Status, refuse_if
 from quorate.market.pricing import Usage, attempt_pay, billed, billed_split, member_pay
 from quorate.model.claim import Opening, Vote
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.verify.claims import needs_check

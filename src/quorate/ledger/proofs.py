@@ -20,7 +20,7 @@ from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.slashing import record_lost_bonds, slash_stake
 from quorate.ledger.state import Escrow, State, with_escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.ledger_events import Slashed
+from quorate.model.history.ledger_events import Slashed
 from quorate.model.settlement import ReputationEvent
 from quorate.model.transaction import CheckProof
 from quorate.model.units import Digest, Millis

@@ -24,8 +24,8 @@ from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import CaseRecord, Escrow, KeptEvent, State, credit_account, replace, with_escrow
 from quorate.market.juries import repayments, with_first_requester_harmed
 from quorate.model.claim import Vote
-from quorate.model.codec import encode
 from quorate.model.dispute import Refuted, RestoredScore
+from quorate.model.serialization.codec import encode
 from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.model.units import MicroCredits, NodeId
 

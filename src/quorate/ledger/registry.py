@@ -18,11 +18,11 @@ from quorate.ledger.state import Account, State, key_parts, replace, with_accoun
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.treasury import debit_treasury
 from quorate.ledger.validator_changes import is_indispensable
-from quorate.model.contract import ID_BYTES
-from quorate.model.governance import Governors, Proposal
-from quorate.model.identity import KeyBundle
-from quorate.model.ledger_events import Registered
+from quorate.model.contracts.contract import ID_BYTES
+from quorate.model.history.ledger_events import Registered
 from quorate.model.network_membership import DIRECT_MEMBERS_MAX, MEMBERS_MAX, UNINVITED, Joined, Removed, is_name
+from quorate.model.networks.governance import Governors, Proposal
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.transaction import Register, Remove
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
 

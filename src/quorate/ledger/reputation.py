@@ -19,11 +19,11 @@ import msgspec
 
 from quorate.ledger.stakes import stake_due_ms
 from quorate.ledger.state import NO_UPTIME, LostScore, State, replace, with_account, withdraw_offers
-from quorate.model.codec import type_tag
 from quorate.model.dispute import Refuted
-from quorate.model.ledger_events import Absent, Slashed
+from quorate.model.history.ledger_events import Absent, Slashed
 from quorate.model.network import SCORE_AT_START
 from quorate.model.network_membership import UNINVITED
+from quorate.model.serialization.codec import type_tag
 from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.model.units import JobId, NodeId
 

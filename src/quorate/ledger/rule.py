@@ -10,9 +10,9 @@ from quorate.errors import InvalidField
 from quorate.ledger.ballots import Verify
 from quorate.ledger.state import State
 from quorate.ledger.status_codes import Refusal, Status
-from quorate.model.codec import Value
 from quorate.model.demands import Proof
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 from quorate.verify.method import Method
 from quorate.verify.methods import method_of

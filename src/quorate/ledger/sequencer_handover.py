@@ -21,8 +21,8 @@ from quorate.ledger.state import Account, State, replace
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.treasury import debit_treasury
 from quorate.ledger.validator_set import VALIDATOR
-from quorate.model.governance import FOUNDER, Proposal
 from quorate.model.network_membership import Joined
+from quorate.model.networks.governance import FOUNDER, Proposal
 from quorate.model.units import MicroCredits, Millis
 from quorate.model.validators import (
     HANDED_OVER_VOTE_KEY_BYTES,

@@ -19,7 +19,7 @@ from quorate.ledger.service_payouts import pay_service_members
 from quorate.ledger.services import adjust_read_replicas, publish_service, update_record
 from quorate.ledger.state import ServiceRow, State
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.service_bill import PostBill, ServiceBill
+from quorate.model.services.service_bill import PostBill, ServiceBill
 from quorate.model.units import MINUTE_MS, Millis, NodeId
 
 LAST_BILL_EARLY_MS = MINUTE_MS

@@ -18,11 +18,11 @@ from quorate.ledger.rule import BlockContext
 from quorate.ledger.state import ServiceRow, State
 from quorate.ledger.status_codes import Status, refuse_if
 from quorate.market.outlier_filter import common_engine, dear_above
-from quorate.model.codec import decode, type_tag, type_tag_in
 from quorate.model.network_membership import UNINVITED, Joined
+from quorate.model.networks.organisations import Organisations
 from quorate.model.offer import HostingOffer, Offer
-from quorate.model.organisations import Organisations
-from quorate.model.service import SERVICES_MAX, OpenService, ServiceSeat
+from quorate.model.serialization.codec import decode, type_tag, type_tag_in
+from quorate.model.services.service import SERVICES_MAX, OpenService, ServiceSeat
 from quorate.model.units import Digest, NodeId
 
 RESERVE_MAX = 16

@@ -27,9 +27,9 @@ from quorate.ledger.service_payouts import pay_service_members
 from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import ServiceRow, State, credit_account, replace, with_service
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.codec import Value
-from quorate.model.ledger_events import Slashed
-from quorate.model.service import (
+from quorate.model.history.ledger_events import Slashed
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import (
     NAME_RULE,
     NO_BILLS,
     SERVICES_MAX,
@@ -42,7 +42,7 @@ from quorate.model.service import (
     ServiceTerms,
     is_service_name,
 )
-from quorate.model.service_slot import SEATS_MAX
+from quorate.model.services.service_slot import SEATS_MAX
 from quorate.model.settlement import Payment, ReputationEvent
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 

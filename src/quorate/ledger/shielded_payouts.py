@@ -15,13 +15,13 @@ from quorate.ledger.rate_limits import MOVES, consume_quota
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import PayoutOrder, State, credit_account, with_account
 from quorate.ledger.status_codes import Status, refuse_if
-from quorate.model.channel import ChannelDrawn
-from quorate.model.codec import Value
-from quorate.model.note import NOTE_FEE_MICRO, NoteKind, ShieldPayouts
-from quorate.model.service import ServiceChanged
-from quorate.model.service_bill import PostBill
+from quorate.model.payments.channel import ChannelDrawn
+from quorate.model.payments.note import NOTE_FEE_MICRO, NoteKind, ShieldPayouts
+from quorate.model.payments.ticket import AMOUNTS_MICRO, ANONYMOUS
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import ServiceChanged
+from quorate.model.services.service_bill import PostBill
 from quorate.model.settlement import Settlement
-from quorate.model.ticket import AMOUNTS_MICRO, ANONYMOUS
 from quorate.model.units import NodeId
 from quorate.verify.stark import notes
 

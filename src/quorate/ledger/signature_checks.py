@@ -9,10 +9,10 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
 from quorate.ledger.state import State
-from quorate.model.codec import decode
-from quorate.model.identity import KeyBundle
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Register
 from quorate.model.units import Digest, NodeId
 

@@ -29,9 +29,9 @@ from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import Escrow, State, credit_account, with_escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
-from quorate.model.ledger_events import Slashed
+from quorate.model.history.ledger_events import Slashed
 from quorate.model.settlement import Payment, ReputationEvent
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Equivocation
 from quorate.model.units import MicroCredits, Millis, NodeId
 

@@ -25,9 +25,9 @@ from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.immutable_map import Table
 from quorate.ledger.state import Escrow, RosterRecord, State, Undrawn, replace
-from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import KIB, Count, Digest, Hash, Node
 
 DOMAIN = "ledger snapshot"

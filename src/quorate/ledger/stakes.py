@@ -9,8 +9,8 @@ needs no list of open jobs. `expiry.release_due_stakes` frees it at a full hour.
 from __future__ import annotations
 
 from quorate.ledger.state import RETAIN_MS, State, with_account
-from quorate.model.money import LeavingStake
 from quorate.model.network import Genesis
+from quorate.model.payments.money import LeavingStake
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, MicroCredits, Millis, NodeId
 
 

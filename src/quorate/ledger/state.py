@@ -25,25 +25,25 @@ from quorate.ledger.status_codes import Status
 from quorate.ledger.validator_set import Council
 from quorate.market.pricing import NO_METER, Meter
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers, Roster
-from quorate.model.anchor import Anchored
-from quorate.model.channel import ChannelOpened
 from quorate.model.claim import Vote
-from quorate.model.contract import Deployment
-from quorate.model.contract_call import ContractCall
+from quorate.model.contracts.contract import Deployment
+from quorate.model.contracts.contract_call import ContractCall
 from quorate.model.dispute import Dispute
-from quorate.model.governance import Governors, Proposal, first_governors
-from quorate.model.identity import KeyBundle
-from quorate.model.key_recovery import NO_KEY_RECORD, KeyRecord
-from quorate.model.money import LeavingStake, Movement
+from quorate.model.history.anchor import Anchored
 from quorate.model.network import Genesis
-from quorate.model.note import NOTE_FEE_MICRO, NoteAdded
+from quorate.model.networks.governance import Governors, Proposal, first_governors
 from quorate.model.offer import Offer, Prices
+from quorate.model.payments.channel import ChannelOpened
+from quorate.model.payments.money import LeavingStake, Movement
+from quorate.model.payments.note import NOTE_FEE_MICRO, NoteAdded
+from quorate.model.payments.ticket import TicketKey, TicketsSold
 from quorate.model.protocols import RULES, Rules
-from quorate.model.run_use import RunUse
-from quorate.model.service import OpenService, ServiceRecord, ServiceSeat
+from quorate.model.runs.run_use import RunUse
+from quorate.model.services.service import OpenService, ServiceRecord, ServiceSeat
 from quorate.model.settlement import Settlement
-from quorate.model.ticket import TicketKey, TicketsSold
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import DAY_MS, Digest, JobId, MicroCredits, NodeId
+from quorate.model.users.key_recovery import NO_KEY_RECORD, KeyRecord
 
 RETAIN_MS = DAY_MS
 NEVER_MS = 1 << 62

@@ -18,7 +18,7 @@ from quorate.ledger.rate_limits import MOVES, consume_quota
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import Purchase, State, TicketFund, credit_account, replace, with_account
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.ticket import (
+from quorate.model.payments.ticket import (
     AMOUNTS_MICRO,
     ANONYMOUS,
     EPOCH_MS,

@@ -37,18 +37,18 @@ from quorate.ledger import (
 from quorate.ledger.rule import AuthenticatedTx, Done, Incoming
 from quorate.ledger.state import State
 from quorate.model import transaction
-from quorate.model.anchor import Anchor
-from quorate.model.channel import DrawChannel, OpenChannel
-from quorate.model.codec import Value, decode, type_tag
-from quorate.model.governance import Approve, NameDesk, Propose
-from quorate.model.key_recovery import HoldShares, NameRecovery, ReplaceKeys
-from quorate.model.note import AddNote, ShieldPayouts, SpendNote
-from quorate.model.run_use import ReportUse
-from quorate.model.service import ChangeService, NameLeader, OpenService
-from quorate.model.service_bill import PostBill
-from quorate.model.signed_statements import Signed
-from quorate.model.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
-from quorate.model.upgrade import Upgrade
+from quorate.model.history.anchor import Anchor
+from quorate.model.networks.governance import Approve, NameDesk, Propose
+from quorate.model.networks.upgrade import Upgrade
+from quorate.model.payments.channel import DrawChannel, OpenChannel
+from quorate.model.payments.note import AddNote, ShieldPayouts, SpendNote
+from quorate.model.payments.ticket import BuyTicket, RedeemTicket, SignTicket, TicketKey
+from quorate.model.runs.run_use import ReportUse
+from quorate.model.serialization.codec import Value, decode, type_tag
+from quorate.model.services.service import ChangeService, NameLeader, OpenService
+from quorate.model.services.service_bill import PostBill
+from quorate.model.signing.signed_statements import Signed
+from quorate.model.users.key_recovery import HoldShares, NameRecovery, ReplaceKeys
 from quorate.model.validators import Endorse, RetireSequencer, TakeSeat
 
 T = TypeVar("T", bound=Value)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from quorate.ledger.state import State, credit_account, replace
 from quorate.ledger.status_codes import Status, refuse_if
-from quorate.model.governance import TREASURY
+from quorate.model.networks.governance import TREASURY
 from quorate.model.units import NodeId
 
 

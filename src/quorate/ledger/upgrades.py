@@ -12,11 +12,11 @@ from quorate.ledger.member_changes import list_open_proposals, record_member_cha
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, replace, withdraw_offers
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.model.codec import decode, type_tag
+from quorate.model.networks.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
 from quorate.model.protocols import NEWEST, require_spoken
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import decode, type_tag
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Millis
-from quorate.model.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
 
 
 def upgrade_protocol(state: State, call: Incoming[Upgrade]) -> Done:

@@ -17,9 +17,9 @@ from quorate.ledger.reputation import update_scores, withdraw_unbacked_offers
 from quorate.ledger.rule import Done
 from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import NO_UPTIME, State, UptimeRecord, replace, with_account
-from quorate.model.codec import Value
-from quorate.model.ledger_events import Absent
-from quorate.model.money import Uptime
+from quorate.model.history.ledger_events import Absent
+from quorate.model.payments.money import Uptime
+from quorate.model.serialization.codec import Value
 from quorate.model.settlement import ReputationEvent
 from quorate.model.transaction import PostOffer, Remove, TakeStake, WithdrawOffer
 from quorate.model.units import MicroCredits, Millis, NodeId

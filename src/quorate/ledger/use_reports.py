@@ -13,9 +13,9 @@ from quorate.ledger.state import Escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.pricing import attempt_pay
 from quorate.market.unfinished_runs import fuel_per_ms_max, is_paid_by_use, use_pay, within_others, within_time
-from quorate.model.codec import decode
 from quorate.model.job import Job
-from quorate.model.run_use import ReportUse
+from quorate.model.runs.run_use import ReportUse
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import ReputationEvent
 from quorate.model.units import NodeId
 from quorate.verify.verdicts import vote_of

@@ -9,8 +9,8 @@ import msgspec
 from quorate.crypto.checkpoints import first_validators
 from quorate.crypto.signing import node_id
 from quorate.errors import InvalidField
-from quorate.model.consensus_port_types import Voter
 from quorate.model.network import Genesis
+from quorate.model.nodes.consensus_port_types import Voter
 from quorate.model.units import NodeId
 from quorate.model.validators import Endorsement, Handover, SeatKeys, ValidatorSet
 

@@ -27,9 +27,9 @@ from quorate.legacy.rules import drawn_members, verdict_of
 from quorate.legacy.stores import STORE, OldStore, damaged, reading
 from quorate.legacy.trust import simulated_list, trust_list
 from quorate.legacy.values import Assignment, DeliveryAck, Genesis, Receipt, RoundRecord, Signed, node_id
-from quorate.model.codec import Value, decode, encode, type_tag
 from quorate.model.job_listing import JobFilter
-from quorate.model.signature import Stamp
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
+from quorate.model.signing.signature import Stamp
 from quorate.model.units import Digest
 
 _BACKWARDS = bytes(reversed(range(256)))

@@ -26,8 +26,8 @@ from quorate.legacy.values import (
     Signed,
     node_id,
 )
-from quorate.model.codec import Part, Value, decode
-from quorate.model.contract import Contract
+from quorate.model.contracts.contract import Contract
+from quorate.model.serialization.codec import Part, Value, decode
 from quorate.model.units import MIB, Bytes32, Count, Digest, Hash, Micro, Ms, Node, NodeId, Word
 
 

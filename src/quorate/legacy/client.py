@@ -18,12 +18,12 @@ from quorate.home.paths import FIRST_JOBS
 from quorate.legacy.archive import JobArchive, place_of
 from quorate.legacy.job_rows import JobRow, explanation_of, view_of
 from quorate.legacy.results import logs_of, result_of
-from quorate.model.evm import EvmReceipt
+from quorate.model.contracts.evm import EvmReceipt
 from quorate.model.job_listing import JobFilter
-from quorate.model.monitoring_views import Timeline
 from quorate.model.outcome import Receipt
+from quorate.model.responses.monitoring_views import Timeline
+from quorate.model.responses.views import Explanation, JobList, JobView, Ready
 from quorate.model.units import DIGEST_BYTES
-from quorate.model.views import Explanation, JobList, JobView, Ready
 
 
 class CarriedClient(Client):

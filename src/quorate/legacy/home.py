@@ -29,10 +29,10 @@ from quorate.legacy.archive import make_list
 from quorate.legacy.balances import Books
 from quorate.legacy.keys import identity_in
 from quorate.legacy.stores import STORE, OldStore, blob_file, copy_store, has_log, reading
-from quorate.model.codec import decode, encode
-from quorate.model.contract import Deployment, GenesisContract
+from quorate.model.contracts.contract import Deployment, GenesisContract
 from quorate.model.demands import Proof
 from quorate.model.network import Genesis, GenesisAccount, Windows
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, MicroCredits
 from quorate.node.deployment.new_network import Founding, create
 from quorate.verify.methods import method_of

@@ -24,10 +24,10 @@ from quorate.legacy.values import (
     Vote,
 )
 from quorate.model import claim
-from quorate.model.codec import decode
 from quorate.model.outcome import ENDINGS, Delivered, Ending, Outcome
+from quorate.model.responses.views import Explanation, JobView, Member, NoteView, RemovedNode
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, JobId, MicroCredits, NodeId
-from quorate.model.views import Explanation, JobView, Member, NoteView, RemovedNode
 
 LEFT_OPEN = "it had not ended when its home was migrated from release 0.1.0"
 

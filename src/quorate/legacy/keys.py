@@ -10,8 +10,8 @@ from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.errors import MalformedBytes, WrongKey
 from quorate.files.keys import read_secret
-from quorate.model.codec import Value, decode
-from quorate.model.identity import Suite
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.signing.identity import Suite
 from quorate.model.units import Hash, KeyBytes
 
 

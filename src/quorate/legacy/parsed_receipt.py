@@ -22,8 +22,8 @@ from quorate.legacy.values import (
     Signed,
     node_id,
 )
-from quorate.model.codec import V, decode, type_tag
-from quorate.model.signature import Signature, Stamp
+from quorate.model.serialization.codec import V, decode, type_tag
+from quorate.model.signing.signature import Signature, Stamp
 from quorate.model.units import Digest, JobId, NodeId
 
 

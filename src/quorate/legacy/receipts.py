@@ -61,8 +61,8 @@ from quorate.legacy.values import (
     Signed,
     node_id,
 )
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import CallOutcome, ContractTransfer
+from quorate.model.contracts.contract_call import CallOutcome, ContractTransfer
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import ROUNDS_MAX, Digest, Millis, NodeId
 from quorate.receipt.json_files import readable_json, require_same_values
 from quorate.receipt.verify import Finding, ReceiptCheck, StepResult, add_program

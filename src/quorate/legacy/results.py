@@ -14,9 +14,9 @@ from quorate.legacy.archive import JobArchive
 from quorate.legacy.job_rows import JobRow, outcome_of
 from quorate.legacy.stores import damaged
 from quorate.legacy.values import ArrayOutcome, Output
-from quorate.model import output
-from quorate.model.codec import decode, encode
 from quorate.model.outcome import Outcome
+from quorate.model.runs import output
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, NodeId
 from quorate.privacy.tier import JobKeys
 

@@ -41,7 +41,7 @@ from quorate.legacy.values import (
     Verdict,
     Vote,
 )
-from quorate.model.codec import decode, encode
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import COHORT_MAX, Digest, MicroCredits, NodeId
 
 Statement: TypeAlias = Assignment | Commit | RoundClose | RoundAbort | DeliveryAck

@@ -8,11 +8,11 @@ import msgspec
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
-from quorate.model import identity
-from quorate.model.codec import Part, Value
-from quorate.model.identity import Suite
-from quorate.model.media_types import Media, require_media
-from quorate.model.signature import Stamp
+from quorate.model.job_parts.media_types import Media, require_media
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.signing import identity
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signature import Stamp
 from quorate.model.units import (
     AMOUNT_MAX,
     COHORT_MAX,

@@ -17,7 +17,8 @@ from msgspec.structs import replace
 
 from quorate.errors import BadVoucher
 from quorate.market.amount_formatting import in_credits
-from quorate.model.channel import (
+from quorate.model.effects import Send
+from quorate.model.payments.channel import (
     AskChannel,
     AskVoucher,
     ChannelDrawn,
@@ -26,8 +27,7 @@ from quorate.model.channel import (
     ChannelStage,
     Voucher,
 )
-from quorate.model.effects import Send
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
 
 Side = Literal["payer", "payee"]

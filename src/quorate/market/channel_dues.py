@@ -7,12 +7,12 @@ from quorate.errors import BadCommitment
 from quorate.market.pricing import billed, member_pay, meter_of, price, prices_for, spend_at_most
 from quorate.market.unfinished_runs import NO_USE, is_paid_by_use, use_pay
 from quorate.model.agreement import Agreement, Roster
-from quorate.model.channel import ChannelOpened
 from quorate.model.claim import ClaimBody
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
+from quorate.model.payments.channel import ChannelOpened
 from quorate.model.protocols import rules_among
-from quorate.model.run_use import RunUse
+from quorate.model.runs.run_use import RunUse
 from quorate.verify.methods import method_of
 
 SLICE_FUEL, SLICE_S = 10**9, 60

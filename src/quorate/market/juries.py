@@ -11,8 +11,8 @@ from quorate.errors import NotDisputable
 from quorate.model.demands import OWN_SEQUENCER, Demands, Proof
 from quorate.model.dispute import Dispute
 from quorate.model.job import Job, JobCore, demand_on_members
+from quorate.model.job_parts.resources import PLAIN
 from quorate.model.network import Genesis
-from quorate.model.resources import PLAIN
 from quorate.model.settlement import Payment
 from quorate.model.units import COHORT_MAX, MicroCredits, NodeId
 

@@ -42,13 +42,13 @@ from quorate.market.shortage_report import absent_operator, too_few
 from quorate.market.slot_waits import may_prefer_idle_providers
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
-from quorate.model.identity import POST_QUANTUM, Suite
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
 from quorate.model.protocols import OLDEST, rules_among
+from quorate.model.sentences.unreachable_advice import NO_PROVIDERS, UNREACHABLE
+from quorate.model.signing.identity import POST_QUANTUM, Suite
 from quorate.model.units import ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
-from quorate.model.unreachable_advice import NO_PROVIDERS, UNREACHABLE
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from quorate.crypto.digests import body_digest
 from quorate.model.offer import Offer
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import ROSTER_MAX, Digest, Millis, NodeId
 
 HELD_PER_PROVIDER_MAX = 16

@@ -11,13 +11,13 @@ from typing import NamedTuple
 
 from quorate.errors import TooLarge, UserError
 from quorate.model.agreement import Agreement, Roster
-from quorate.model.codec import encode
-from quorate.model.contract import BYTECODE_BYTES_MAX
+from quorate.model.contracts.contract import BYTECODE_BYTES_MAX
 from quorate.model.demands import Demands
 from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import GPU_JAIL, ON_RAY, TIER_CLASSES, Offer, tiers_of
 from quorate.model.program import Program
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.market.offer_book import Listing
-from quorate.model.discovery import EVERY, WANTED
 from quorate.model.job import JobCore
+from quorate.model.market.discovery import EVERY, WANTED
 from quorate.model.offer import Offer
 from quorate.model.program import FUNCTION
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId

@@ -11,7 +11,7 @@ from quorate.market.offer_fit import misfit
 from quorate.model.job import JobCore
 from quorate.model.offer import ON_RAY, Offer, tiers_of
 from quorate.model.program import TIER_LIMITS
-from quorate.model.views import OwnMachine
+from quorate.model.responses.views import OwnMachine
 
 SOON_MS = 1_000
 """A job waits about so long for a slot here. Buying it would take as long."""

@@ -7,9 +7,9 @@ from statistics import median_low
 
 from quorate.market.offer_book import Listing
 from quorate.market.offer_search import NO_KINDS, function_subject, tier_subject
-from quorate.model.market_views import MedianPrice
 from quorate.model.offer import Offer, Prices, prices_of
 from quorate.model.program import FUNCTION
+from quorate.model.responses.market_views import MedianPrice
 
 
 def wares(offer: Offer) -> Iterator[tuple[str, Prices]]:

@@ -22,7 +22,7 @@ import msgspec
 
 from quorate.model.agreement import Agreement
 from quorate.model.claim import BY_PROCESSOR_TIME, FUEL_PER_CPU_MS, ClaimBody
-from quorate.model.contract import Contract
+from quorate.model.contracts.contract import Contract
 from quorate.model.demands import Timeouts
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows

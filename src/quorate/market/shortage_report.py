@@ -14,8 +14,8 @@ from quorate.model.job import JobCore
 from quorate.model.offer import Offer
 from quorate.model.program import RUNS_SECOND_ENGINE
 from quorate.model.protocols import rules_among
-from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
-from quorate.model.voting_capacity import OPERATORS_MIN, advise_on_operators
+from quorate.model.responses.voting_capacity import OPERATORS_MIN, advise_on_operators
+from quorate.model.sentences.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from quorate.market.reservations import most_kept
 from quorate.model.buying import Hold
-from quorate.model.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause
+from quorate.model.market.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause
 
 
 class SlotUser(NamedTuple):

@@ -12,7 +12,7 @@ from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
 from quorate.model.offer import Prices
-from quorate.model.run_use import RunUse
+from quorate.model.runs.run_use import RunUse
 from quorate.model.units import NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of

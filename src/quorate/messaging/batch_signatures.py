@@ -16,8 +16,8 @@ from cachetools import FIFOCache
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
 from quorate.messaging.fair_share_cache import FairShareCache
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 
 OWN_MAX = 512

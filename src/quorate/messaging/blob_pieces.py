@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
+from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import KIB
 
 PIECE_BYTES = INLINE_BLOB_BYTES_MAX - 1

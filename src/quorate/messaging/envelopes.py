@@ -22,10 +22,10 @@ from quorate.messaging.blob_pieces import join_pieces, split_blobs
 from quorate.messaging.evidence_verifier import Directory, EvidenceVerifier
 from quorate.messaging.registry import PLAIN
 from quorate.model.assignment import Brief
-from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.identity import KeyBundle
-from quorate.model.signature import BATCH_MAX, Signature, Stamp
-from quorate.model.signed_statements import Envelope, Hello, Leaf, Plain, Signed, quoted
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import BATCH_MAX, Signature, Stamp
+from quorate.model.signing.signed_statements import Envelope, Hello, Leaf, Plain, Signed, quoted
 from quorate.model.transaction import Register
 from quorate.model.units import Digest, NodeId
 

@@ -14,9 +14,9 @@ from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import WrongKey
 from quorate.ledger.event_log import event_leaf
 from quorate.messaging.batch_signatures import BatchSignatures
-from quorate.model.identity import KeyBundle
 from quorate.model.network import Checkpoint
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import Digest, NodeId
 
 BUNDLES_MAX = 20_000

@@ -8,41 +8,41 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from quorate.model import service_bodies, service_reads, service_replication
 from quorate.model.agreement import EscrowOpened
-from quorate.model.anchor import Anchored, AnchorNews, AskAnchor
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
-from quorate.model.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
 from quorate.model.claim import Commit, Delivery, DeliveryAck, ForwardOpening, Opening, RoundAbort, RoundClose
-from quorate.model.codec import Value, type_tag, type_tag_in
+from quorate.model.contracts.evm import AskEvmSignature, EvmSignatureGiven
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
-from quorate.model.evm import AskEvmSignature, EvmSignatureGiven
-from quorate.model.friends import Tab, Vouched
-from quorate.model.governance import GovernorsChanged, ProposalChanged
-from quorate.model.history_pin import AskLogRoot, LogRootNews
-from quorate.model.job_copies import AskJobCopy, JobCopyNews, KeepJobCopy
-from quorate.model.key_recovery import AskChange, AskKeys, KeyNews, KeysReplaced
-from quorate.model.ledger_copies import CopyKept, KeepCopy
-from quorate.model.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
-from quorate.model.live_log import AskLog, LogPart, Pulse
-from quorate.model.money import AccountNews, AskAccount
+from quorate.model.history.anchor import Anchored, AnchorNews, AskAnchor
+from quorate.model.history.history_pin import AskLogRoot, LogRootNews
+from quorate.model.history.ledger_events import Deployed, PanelDrawn, Registered, WindowsOpened
+from quorate.model.market.friends import Tab, Vouched
+from quorate.model.market.preemption import KeepMachines, MachinesKept, Stopping
+from quorate.model.market.request_for_offers import AskReply
+from quorate.model.market.score_feed import AskScores, ScoreNews
 from quorate.model.network_membership import AskMembers, Joined, MemberNews, Removed
-from quorate.model.node_departure import AskObligations, Goodbye, Obligations
-from quorate.model.note import AskNotes, NoteNews
-from quorate.model.preemption import KeepMachines, MachinesKept, Stopping
-from quorate.model.request_for_offers import AskReply
-from quorate.model.score_feed import AskScores, ScoreNews
-from quorate.model.service import AskServices, ServiceChanged, ServiceNews
-from quorate.model.service_admin_calls import SealedCall, SealedReply
-from quorate.model.service_bill import BillSigned, MemberTally
-from quorate.model.service_release import AskServiceKey, GiveServiceKey
-from quorate.model.service_traffic import ReadWithdrawn
+from quorate.model.networks.governance import GovernorsChanged, ProposalChanged
+from quorate.model.networks.node_departure import AskObligations, Goodbye, Obligations
+from quorate.model.networks.upgrade import Upgraded
+from quorate.model.nodes.job_copies import AskJobCopy, JobCopyNews, KeepJobCopy
+from quorate.model.nodes.ledger_copies import CopyKept, KeepCopy
+from quorate.model.payments.channel import AskChannel, AskVoucher, ChannelDrawn, ChannelNews, ChannelOpened, Voucher
+from quorate.model.payments.money import AccountNews, AskAccount
+from quorate.model.payments.note import AskNotes, NoteNews
+from quorate.model.payments.ticket import AskTickets, TicketNews
+from quorate.model.runs.live_log import AskLog, LogPart, Pulse
+from quorate.model.serialization.codec import Value, type_tag, type_tag_in
+from quorate.model.services import service_bodies, service_reads, service_replication
+from quorate.model.services.service import AskServices, ServiceChanged, ServiceNews
+from quorate.model.services.service_admin_calls import SealedCall, SealedReply
+from quorate.model.services.service_bill import BillSigned, MemberTally
+from quorate.model.services.service_release import AskServiceKey, GiveServiceKey
+from quorate.model.services.service_traffic import ReadWithdrawn
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Hello, Proven
-from quorate.model.ticket import AskTickets, TicketNews
+from quorate.model.signing.signed_statements import Hello, Proven
 from quorate.model.transaction import Answer, AskContract, AskOffer, AskStanding, ContractHead, Standing
-from quorate.model.upgrade import Upgraded
+from quorate.model.users.key_recovery import AskChange, AskKeys, KeyNews, KeysReplaced
 from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Handover, ValidatorPulse
 
 _MESSAGES: tuple[type[Value], ...] = (

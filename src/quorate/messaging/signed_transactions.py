@@ -5,8 +5,8 @@ from __future__ import annotations
 from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, RandomBytes
-from quorate.model.codec import Value, encode, type_tag
-from quorate.model.money import MoneyOrder
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.serialization.codec import Value, encode, type_tag
 from quorate.model.transaction import Register
 from quorate.model.units import Digest
 

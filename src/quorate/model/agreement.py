@@ -5,9 +5,9 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from quorate.model.codec import Part, Value
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.protocols import Since
+from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     COHORT_MAX,
     DIGEST_BYTES,

@@ -4,12 +4,12 @@ messages around it (protocol message 5)."""
 from typing import Annotated
 
 from quorate.model.agreement import Roster
-from quorate.model.codec import Value
-from quorate.model.mpc_owners import WrapBytes
 from quorate.model.offer import Offer
 from quorate.model.protocols import Since
-from quorate.model.run_use import RunUse
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.runs.run_use import RunUse
+from quorate.model.serialization.codec import Value
+from quorate.model.shares.mpc_owners import WrapBytes
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import Count, Hash, Node, Word
 
 

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from quorate.model.codec import Value
+from quorate.model.serialization.codec import Value
 from quorate.model.units import KIB
 
 HardwareFamily = Literal["amd-snp", "intel-tdx", "intel-sgx", "nvidia-h100", "arm-cca", "sim-enclave"]

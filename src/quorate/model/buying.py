@@ -4,7 +4,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
-from quorate.model.codec import Part
+from quorate.model.serialization.codec import Part
 from quorate.model.units import Micro, Millis, Ms
 
 Way = Literal["auction", "friend", "negotiate", "reserved", "stoppable"]

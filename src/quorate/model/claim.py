@@ -6,7 +6,7 @@ from typing import Annotated
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.codec import Part, Value
+from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     COHORT_MAX,
     DIGEST_BYTES,

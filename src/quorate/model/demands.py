@@ -8,10 +8,10 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.codec import Part
-from quorate.model.model_split import READABLE
+from quorate.model.job_parts.model_split import READABLE
 from quorate.model.network_membership import check_name
 from quorate.model.protocols import Since
+from quorate.model.serialization.codec import Part
 from quorate.model.units import COHORT_MAX, Count, Measurement, Ms, Word
 
 ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "stark", "own"]

@@ -5,9 +5,9 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.claim import Vote
-from quorate.model.codec import Part, Value
 from quorate.model.demands import Proof
 from quorate.model.protocols import Since
+from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     COHORT_MAX,
     DIGEST_BYTES,

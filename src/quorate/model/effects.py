@@ -7,7 +7,7 @@ from typing import TypeAlias
 import msgspec
 
 from quorate.model.claim import ClaimBody, Opening
-from quorate.model.codec import Value
+from quorate.model.serialization.codec import Value
 from quorate.model.units import Digest, NodeId
 
 

@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.model.attestation import Attestation
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import Value
+from quorate.model.serialization.codec import Value
 from quorate.model.units import MIB, Bytes32, Count, Hash, Job32, KeyBytes, Ms, Node
 
 Many = msgspec.Meta(max_length=4096)

@@ -11,17 +11,17 @@ import msgspec
 
 from quorate.errors import Fix, InvalidField, Options
 from quorate.model.buying import Buy
-from quorate.model.codec import Part, Value
-from quorate.model.contract_call import ContractCall
-from quorate.model.dataset import JOB_SETS_MAX, DataUse, stored_bytes
+from quorate.model.contracts.contract_call import ContractCall
 from quorate.model.demands import Demands, Level, Proof, Timeouts
 from quorate.model.dispute import Dispute
-from quorate.model.job_labels import Cause, JobLabels, require_labels
-from quorate.model.media_types import Media, require_media
-from quorate.model.model_split import SplitTerms
+from quorate.model.job_parts.dataset import JOB_SETS_MAX, DataUse, stored_bytes
+from quorate.model.job_parts.job_labels import Cause, JobLabels, require_labels
+from quorate.model.job_parts.media_types import Media, require_media
+from quorate.model.job_parts.model_split import SplitTerms
+from quorate.model.job_parts.resources import PLAIN, Resources
 from quorate.model.program import DEPENDENCIES_MAX, Program
 from quorate.model.protocols import Since
-from quorate.model.resources import PLAIN, Resources
+from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     LOG_BYTES_MAX,
     MIB,

@@ -7,12 +7,12 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.errors import AboveCap, Fix, InvalidField, Options, TooLarge
-from quorate.model.codec import Part, Value, decode, entry_in
-from quorate.model.contract import GenesisContract
-from quorate.model.dataset import DATA_BYTES_MAX
-from quorate.model.identity import KeyBundle
+from quorate.model.contracts.contract import GenesisContract
 from quorate.model.job import Job, JobLimits
+from quorate.model.job_parts.dataset import DATA_BYTES_MAX
 from quorate.model.protocols import OLDEST, Since, require_spoken
+from quorate.model.serialization.codec import Part, Value, decode, entry_in
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import (
     DAY_MS,
     KIB,

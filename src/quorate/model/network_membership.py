@@ -6,9 +6,9 @@ from typing import Annotated
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.codec import Value
-from quorate.model.identity import KeyBundle
-from quorate.model.signed_statements import Proven
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import Count, Hash, Micro, Ms, Node, Word
 
 UNINVITED = "uninvited"

@@ -11,10 +11,10 @@ import msgspec
 
 from quorate.errors import InvalidField
 from quorate.model.buying import Hold
-from quorate.model.codec import Part, Value
+from quorate.model.contracts.stark import CLASSES
 from quorate.model.program import FUNCTION, Program
 from quorate.model.protocols import OLDEST, Since
-from quorate.model.stark import CLASSES
+from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     Bytes32,
     Count,

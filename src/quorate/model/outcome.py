@@ -10,16 +10,16 @@ import msgspec
 from quorate.errors import NotFinished
 from quorate.model.agreement import Roster
 from quorate.model.claim import Opening, Vote
-from quorate.model.codec import Part, Value
+from quorate.model.contracts.stark import StarkStatement
 from quorate.model.enclave import MemberEvidence
-from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.program import ShownProgram
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
-from quorate.model.stark import StarkStatement
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import POSTED_RESULT_BYTES_MAX
-from quorate.model.trap import RunStatus
 from quorate.model.units import DIGEST_BYTES, MIB, Count, Hash, Job32, Micro, Node, Word
 from quorate.model.validators import Handovers
 from quorate.model.verdict import Verdict

@@ -5,9 +5,9 @@ from typing import Annotated, Final, Literal, get_args
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.codec import Value
-from quorate.model.mpc_plan import PLAN_BYTES_MAX
+from quorate.model.job_parts.mpc_plan import PLAN_BYTES_MAX
 from quorate.model.protocols import Since
+from quorate.model.serialization.codec import Value
 from quorate.model.units import MIB, Count, Digest, Hash, Word
 
 TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30_000)}

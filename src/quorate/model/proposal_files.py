@@ -4,13 +4,13 @@ from typing import Annotated, ClassVar
 
 import msgspec
 
-from quorate.model.codec import Part, Value
-from quorate.model.identity import KeyBundle
 from quorate.model.job import INPUT_BYTES_MAX, PARTS, Job
-from quorate.model.mpc_owners import OwnersProposal, SignedConsent
-from quorate.model.mpc_plan import INPUTS_MAX
+from quorate.model.job_parts.mpc_plan import INPUTS_MAX
 from quorate.model.program import ShownProgram
-from quorate.model.signature import SignatureBytes
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.shares.mpc_owners import OwnersProposal, SignedConsent
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import SignatureBytes
 from quorate.model.submission import Draws
 from quorate.model.units import KIB, MIB, Bytes32, Count, Hash, KeyBytes, Small, Word
 

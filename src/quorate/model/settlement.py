@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from quorate.model.codec import Part, Value
+from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import Count, Hash, Job32, Micro, MicroCredits, Ms, Node, Word
 
 Reason = Literal["price", "attempt", "refund", "slash", "deposit", "transfer"]

@@ -6,15 +6,15 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.agreement import Roster
-from quorate.model.codec import Part, Value
 from quorate.model.enclave import MemberEvidence
-from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore
 from quorate.model.job_listing import NAME_CHARACTERS_MAX
-from quorate.model.mpc_owners import WrapBytes
 from quorate.model.program import ShownProgram
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.shares.mpc_owners import WrapBytes
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import MIB, Count, Job32, KeyBytes, Node
 from quorate.model.validators import Handovers
 

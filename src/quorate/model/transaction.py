@@ -6,16 +6,16 @@ import msgspec
 
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.claim import Opening
-from quorate.model.codec import Part, Value
-from quorate.model.contract import BYTECODE_BYTES_MAX, Deployment
-from quorate.model.contract_call import BALANCES_MAX, Balance, Id
-from quorate.model.discovery import KNOWN_MAX
+from quorate.model.contracts.contract import BYTECODE_BYTES_MAX, Deployment
+from quorate.model.contracts.contract_call import BALANCES_MAX, Balance, Id
 from quorate.model.dispute import JOB_BYTES_MAX
-from quorate.model.identity import KeyBundle
+from quorate.model.market.discovery import KNOWN_MAX
+from quorate.model.market.request_for_offers import BIDS_MAX, Ask
 from quorate.model.offer import Prices
 from quorate.model.protocols import Since
-from quorate.model.request_for_offers import BIDS_MAX, Ask
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, KIB, ROUNDS_MAX, Bytes32, Count, Hash, Members, Micro, Ms, Node, Word
 
 POSTED_RESULT_BYTES_MAX = 256 << 10

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import msgspec
 
-from quorate.model.codec import Part, Value
-from quorate.model.identity import KeyBundle
-from quorate.model.signature import SignatureBytes, Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import SignatureBytes, Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, KeyBytes, Micro, Ms, Node, Word
 
 ERAS_MAX = 4096

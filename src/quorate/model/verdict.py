@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from quorate.model.claim import Vote
-from quorate.model.codec import Part, Value
+from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import ROUNDS_MAX, Count, Hash, Members, Word
 
 

@@ -15,8 +15,8 @@ from typing import Literal, NamedTuple, TypeAlias
 import msgspec
 
 from quorate.errors import QuorateError
-from quorate.model.codec import decode
-from quorate.model.mpc_session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, PLACES, SessionRecord
+from quorate.model.serialization.codec import decode
+from quorate.model.shares.mpc_session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, PLACES, SessionRecord
 
 NEVER = MARKED_ROUNDS_MAX + 1
 _ACCUSING = ("garbled", "other_plan")

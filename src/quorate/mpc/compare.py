@@ -10,7 +10,7 @@ from collections.abc import Generator, Sequence
 
 import numpy as np
 
-from quorate.model.mpc_session import PLACES
+from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc import field
 from quorate.mpc.cheat_detection import check
 from quorate.mpc.field import Residues

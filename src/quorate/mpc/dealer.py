@@ -14,7 +14,7 @@ from typing import NamedTuple
 import numpy as np
 
 from quorate.crypto.digests import KEY_BYTES, keyed
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.mpc import field
 from quorate.mpc.faults import Abort, NoHonestPair
 from quorate.mpc.field import Residues

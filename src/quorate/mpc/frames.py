@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from quorate.crypto.digests import blob_digest, hkdf, keyed
 from quorate.errors import BadSeal
-from quorate.model.codec import decode, encode
-from quorate.model.mpc_session import MARK_BYTES, MARKED_ROUNDS_MAX, Greeting, LineRecord
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_session import MARK_BYTES, MARKED_ROUNDS_MAX, Greeting, LineRecord
 from quorate.model.units import MIB, Digest, NodeId
 
 PIECE_BYTES = MIB

@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import permutations
 from queue import SimpleQueue
 
-from quorate.model.mpc_plan import Plan
-from quorate.model.mpc_session import PLACES
+from quorate.model.job_parts.mpc_plan import Plan
+from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc import party
 from quorate.mpc.faults import Abort
 from quorate.mpc.rounds import Exchange

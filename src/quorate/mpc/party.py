@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.units import Digest
 from quorate.mpc import field
 from quorate.mpc.cheat_detection import check, check_part

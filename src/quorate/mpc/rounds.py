@@ -10,7 +10,7 @@ from typing import NamedTuple, final
 import numpy as np
 
 from quorate.crypto.digests import digest
-from quorate.model.mpc_session import PLACES
+from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc import field
 from quorate.mpc.faults import Abort, AbortReason
 from quorate.mpc.field import Residues

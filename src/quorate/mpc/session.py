@@ -16,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.crypto.digests import keyed
-from quorate.model.mpc_session import Greeting, PartyStage, SessionFault
+from quorate.model.shares.mpc_session import Greeting, PartyStage, SessionFault
 from quorate.model.units import Digest
 
 ATTEMPTS_MAX = 3

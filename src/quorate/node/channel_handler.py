@@ -15,8 +15,8 @@ from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.market import channel
 from quorate.market.channel import AGAIN_MS, ChannelState
-from quorate.model.channel import CHANNELS_MAX, ChannelList, ChannelOpened, ChannelView, OpenChannel
-from quorate.model.money import Holdings, MoneyOrder
+from quorate.model.payments.channel import CHANNELS_MAX, ChannelList, ChannelOpened, ChannelView, OpenChannel
+from quorate.model.payments.money import Holdings, MoneyOrder
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest
 from quorate.node.channels import ChannelSide

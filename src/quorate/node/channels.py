@@ -8,11 +8,11 @@ from quorate.market import channel
 from quorate.market.channel import ChannelEffect, ChannelEvent, ChannelState, DrawNow, Proved, Side
 from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import event_type
-from quorate.model.channel import AskChannel, ChannelDrawn, ChannelNews, ChannelOpened, DrawChannel, Voucher
-from quorate.model.codec import Value, decode
 from quorate.model.effects import Post, Send
-from quorate.model.node_departure import Obligations
-from quorate.model.signed_statements import Proven
+from quorate.model.networks.node_departure import Obligations
+from quorate.model.payments.channel import AskChannel, ChannelDrawn, ChannelNews, ChannelOpened, DrawChannel, Voucher
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Asker, Turn

@@ -14,7 +14,7 @@ from quorate.errors import InvalidField, QuorateError, WorldError
 from quorate.files.private import replace_file
 from quorate.home.config import NodeConfig, load_config
 from quorate.home.paths import default_home_path
-from quorate.model.addresses import NodeAddress, parse_endpoint
+from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.node.listen_addresses import LOOPBACK, bound, host_towards, is_loopback, kept_or_free
 
 PROVIDER_PORTS = range(7720, 7730)

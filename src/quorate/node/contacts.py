@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Collection, Iterable, Mapping
 
 from quorate.crypto.checkpoints import ValidatorHistory
-from quorate.model.discovery import WANTED
+from quorate.model.market.discovery import WANTED
 from quorate.model.units import Millis, NodeId
 from quorate.node.membership import Membership
 from quorate.ports import Transport

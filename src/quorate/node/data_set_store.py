@@ -26,8 +26,15 @@ from msgspec.structs import replace
 from quorate.crypto.data_sealing import public_digest, use_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, QuotaReached, WorldError
-from quorate.model.codec import encode
-from quorate.model.dataset import SEALED_CHUNK_BYTES, ChunkList, DataUse, chunk_count, sealed_chunk_bytes, stored_bytes
+from quorate.model.job_parts.dataset import (
+    SEALED_CHUNK_BYTES,
+    ChunkList,
+    DataUse,
+    chunk_count,
+    sealed_chunk_bytes,
+    stored_bytes,
+)
+from quorate.model.serialization.codec import encode
 from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest
 from quorate.node.rows import pack, unpack
 from quorate.ports import Chunks, Clock, Row, Store

@@ -10,9 +10,9 @@ import asyncio
 
 from quorate.errors import JobsUnderWay, NoNetwork, NotAMember, PolicyRefused, TooFewCredits
 from quorate.market.amount_formatting import in_credits
-from quorate.model.governance import FOUNDER, first_governors
-from quorate.model.money import Holdings, MoneyOrder
-from quorate.model.node_departure import DepartureView, Obligations, ServiceView
+from quorate.model.networks.governance import FOUNDER, first_governors
+from quorate.model.networks.node_departure import DepartureView, Obligations, ServiceView
+from quorate.model.payments.money import Holdings, MoneyOrder
 from quorate.model.transaction import Remove, TakeStake
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
 from quorate.node.channel_handler import ChannelHandler

@@ -18,9 +18,9 @@ from typing import Literal, Protocol
 
 from quorate.errors import NoNetwork, NotServing
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.codec import decode
-from quorate.model.node_departure import AskObligations, Obligations
-from quorate.model.signed_statements import Hello, ServiceState
+from quorate.model.networks.node_departure import AskObligations, Obligations
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Hello, ServiceState
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.peer_requests import PeerRequests, RequestingNode

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.evidence_verifier import Directory
-from quorate.model.codec import decode, encode
-from quorate.model.identity import KeyBundle
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 from quorate.node.retention.expiry_index import ExpiryIndex, Thing
 from quorate.node.rows import own_row

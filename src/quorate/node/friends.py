@@ -12,9 +12,9 @@ from quorate.market import friends
 from quorate.market.amount_formatting import in_credits
 from quorate.market.friends import VOUCHED_ONE_IN, Circle, Debt, FriendRule
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.friends import FRIENDS_MAX, FriendList, FriendOrder, FriendView, Repayment, Tab, Vouched
+from quorate.model.market.friends import FRIENDS_MAX, FriendList, FriendOrder, FriendView, Repayment, Tab, Vouched
 from quorate.model.network_membership import ID_DIGITS_MIN
+from quorate.model.serialization.codec import decode
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node

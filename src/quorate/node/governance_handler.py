@@ -10,8 +10,8 @@ from quorate.errors import PolicyRefused, UnknownAccount
 from quorate.jobs.ledger_refusals import build_refusal_error
 from quorate.ledger.status_codes import Status
 from quorate.market.amount_formatting import in_credits
-from quorate.model.admission_views import RemovalOrder, RemovalView, shown_role
-from quorate.model.governance import (
+from quorate.model.network_membership import ID_DIGITS_MIN
+from quorate.model.networks.governance import (
     FOUNDER,
     TREASURY,
     Appointment,
@@ -22,7 +22,8 @@ from quorate.model.governance import (
     Propose,
     TreasuryPayment,
 )
-from quorate.model.governance_views import (
+from quorate.model.responses.admission_views import RemovalOrder, RemovalView, shown_role
+from quorate.model.responses.governance_views import (
     NO_DESK,
     AppointmentOrder,
     ApprovalOrder,
@@ -32,7 +33,6 @@ from quorate.model.governance_views import (
     ProposalView,
     TreasuryOrder,
 )
-from quorate.model.network_membership import ID_DIGITS_MIN
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Millis, NodeId
 from quorate.model.validators import RetireSequencer
 from quorate.node.admission.known_desks import KnownDesks

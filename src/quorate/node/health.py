@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 from quorate.crypto.checkpoints import faults_tolerated, tolerance
 from quorate.errors import LedgerHalted, PolicyRefused, QuorateError
 from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
-from quorate.model.node_problems import PROBLEM_KINDS, NodeProblem
-from quorate.model.views import NO_STAKE, LedgerView, NodeView, ValidatorView
+from quorate.model.nodes.node_problems import PROBLEM_KINDS, NodeProblem
+from quorate.model.responses.views import NO_STAKE, LedgerView, NodeView, ValidatorView
 from quorate.node.ledger_copies.keeper import Keeper
 from quorate.node.loop_turn import in_turn
 from quorate.node.node import Node

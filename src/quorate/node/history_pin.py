@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from quorate.crypto.digests import value_digest
-from quorate.model.history_pin import NO_VALIDATORS, OTHER_NETWORK, AskLogRoot, HistoryClaim, HistoryView, LogRootNews
+from quorate.model.history.history_pin import (
+    NO_VALIDATORS,
+    OTHER_NETWORK,
+    AskLogRoot,
+    HistoryClaim,
+    HistoryView,
+    LogRootNews,
+)
 from quorate.model.units import DIGEST_BYTES
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.node import Node

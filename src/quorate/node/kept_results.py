@@ -10,7 +10,7 @@ All requests are requests for a range, so the transport authenticates their send
 from __future__ import annotations
 
 from quorate.crypto.digests import digest
-from quorate.model.job_copies import COPY_DAYS
+from quorate.model.nodes.job_copies import COPY_DAYS
 from quorate.model.units import DAY_MS, Digest, NodeId
 from quorate.node.data_set_store import DataStore
 

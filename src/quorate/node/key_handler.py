@@ -14,9 +14,12 @@ from quorate.ledger.status_codes import Refusal, Status
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import decode, encode, type_tag, type_tag_in
-from quorate.model.identity import KeyBundle
-from quorate.model.key_recovery import (
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.serialization.codec import decode, encode, type_tag, type_tag_in
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signed_statements import Proven, Signed
+from quorate.model.units import DIGEST_BYTES, NodeId
+from quorate.model.users.key_recovery import (
     AccountKeys,
     AskChange,
     AskKeys,
@@ -27,9 +30,6 @@ from quorate.model.key_recovery import (
     NameRecovery,
     ReplaceKeys,
 )
-from quorate.model.money import MoneyOrder
-from quorate.model.signed_statements import Proven, Signed
-from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.ledger_client import ANSWER_S, LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

@@ -13,12 +13,12 @@ from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.channel import OpenChannel
-from quorate.model.codec import V, Value, decode
-from quorate.model.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
 from quorate.model.network_membership import ID_DIGITS_MIN
-from quorate.model.service import ChangeService, OpenService
-from quorate.model.signed_statements import Signed
+from quorate.model.payments.channel import OpenChannel
+from quorate.model.payments.money import AccountNews, AskAccount, Holdings, MoneyOrder, Move
+from quorate.model.serialization.codec import V, Value, decode
+from quorate.model.services.service import ChangeService, OpenService
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import NOT_NOW, Answer, DepositStake, Register
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.loop_turn import Turn

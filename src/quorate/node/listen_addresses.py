@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from quorate.errors import InvalidField, PortTaken
-from quorate.model.addresses import PORT_MAX, NodeAddress, parse_endpoint
+from quorate.model.nodes.addresses import PORT_MAX, NodeAddress, parse_endpoint
 
 LOOPBACK = "127.0.0.1"
 SET_ASIDE_S_MAX = 0.2

@@ -9,9 +9,9 @@ from typing import NamedTuple, Protocol, TypeAlias, TypeVar
 
 from quorate.errors import QuorateError
 from quorate.messaging.envelopes import Outgoing
-from quorate.model.codec import Value
 from quorate.model.effects import Post
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.fault_log import FaultLog, ends_node

@@ -18,15 +18,15 @@ from quorate.crypto.signing import node_id
 from quorate.errors import InvalidField, NotAMember
 from quorate.ledger.member_changes import MemberChange
 from quorate.messaging.envelopes import EnvelopeCodec, Message
-from quorate.model.codec import decode, type_tag, type_tag_in
-from quorate.model.governance import Governors, GovernorsChanged, Proposal, ProposalChanged, first_governors
-from quorate.model.identity import KeyBundle
-from quorate.model.key_recovery import KeysReplaced
 from quorate.model.network import Genesis
 from quorate.model.network_membership import ID_DIGITS_MIN, AskMembers, Joined, MemberNews, Removed
+from quorate.model.networks.governance import Governors, GovernorsChanged, Proposal, ProposalChanged, first_governors
+from quorate.model.networks.upgrade import Upgraded
 from quorate.model.protocols import require_spoken
+from quorate.model.serialization.codec import decode, type_tag, type_tag_in
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import NodeId
-from quorate.model.upgrade import Upgraded
+from quorate.model.users.key_recovery import KeysReplaced
 from quorate.node.loop_turn import Turn
 from quorate.node.rows import own_row
 from quorate.ports import Store

@@ -28,12 +28,12 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import OtherVersion, QuorateError
 from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
-from quorate.model.codec import Value, decode, type_tag
 from quorate.model.network import Genesis
 from quorate.model.network_membership import MemberNews
-from quorate.model.node_departure import Goodbye, Obligations
+from quorate.model.networks.node_departure import Goodbye, Obligations
 from quorate.model.protocols import rules_among
-from quorate.model.signed_statements import Hello, Proven
+from quorate.model.serialization.codec import Value, decode, type_tag
+from quorate.model.signing.signed_statements import Hello, Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MIB, Digest, Millis, NodeId
 from quorate.node.blob_fetcher import Fetcher

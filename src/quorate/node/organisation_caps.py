@@ -6,8 +6,8 @@ The ledger says who belongs to which, and from when the caps hold. Only the prov
 from __future__ import annotations
 
 from quorate.execute.allowance import Allowance, Cap
-from quorate.model.governance import FOUNDER
-from quorate.model.organisations import Organisations
+from quorate.model.networks.governance import FOUNDER
+from quorate.model.networks.organisations import Organisations
 from quorate.model.protocols import RULES
 from quorate.model.units import MIB, MINUTE_MS, NodeId
 from quorate.node.node import Node

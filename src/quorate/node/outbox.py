@@ -9,8 +9,8 @@ from typing import NamedTuple
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.errors import QuorateError
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing, body_of, evidence_among
-from quorate.model.codec import Value
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.fault_log import FaultLog, ends_node
 from quorate.node.loop_pacing import Pacing

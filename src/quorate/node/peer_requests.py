@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable, Iterator
 from typing import Generic, Protocol
 
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.codec import V, Value, decode
+from quorate.model.serialization.codec import V, Value, decode
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn, Work
 from quorate.node.role import MessageHandler

@@ -11,13 +11,13 @@ from quorate.errors import InvalidField, NoNetwork, OtherVersion, PolicyRefused
 from quorate.jobs.ledger_refusals import build_refusal_error
 from quorate.ledger.status_codes import Status
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.codec import decode
-from quorate.model.governance import Motion
+from quorate.model.networks.governance import Motion
+from quorate.model.networks.upgrade import AskRelease, ReleaseReport, Upgrade
 from quorate.model.protocols import NEWEST, require_spoken
-from quorate.model.signed_statements import Signed
+from quorate.model.responses.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
-from quorate.model.upgrade import AskRelease, ReleaseReport, Upgrade
-from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView
 from quorate.node.governance_handler import Governance, require_carried
 from quorate.node.ledger_client import ANSWER_S, LedgerClient
 from quorate.node.loop_turn import Turn

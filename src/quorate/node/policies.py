@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 
 from quorate.access.caller import OWNER, Caller
 from quorate.credentials.verify import IssuersClaims
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 from quorate.policy.facts import AskedAt, Fields, Question
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import Decision, decide

@@ -9,7 +9,7 @@ from typing import Any
 
 from quorate.access.caller import Caller, Scope
 from quorate.errors import NotAllowed
-from quorate.model.policy_views import PolicyList, PolicyView
+from quorate.model.responses.policy_views import PolicyList, PolicyView
 from quorate.model.submission import Await
 from quorate.model.units import JobId
 from quorate.node.access.log import AccessLog

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.model.signed_statements import ServiceState
+from quorate.model.signing.signed_statements import ServiceState
 from quorate.model.units import Millis, NodeId
 
 FLAP_MS = 3_000

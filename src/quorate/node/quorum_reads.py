@@ -19,10 +19,10 @@ from quorate.errors import BadSignature, LedgerHalted
 from quorate.messaging.envelopes import EnvelopeCodec, Message
 from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.messaging.registry import LEDGER_ANSWERS
-from quorate.model.codec import decode, encode, type_tag
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.network_membership import MemberNews
-from quorate.model.signed_statements import Hello, Proven, Signed
+from quorate.model.serialization.codec import decode, encode, type_tag
+from quorate.model.signing.signed_statements import Hello, Proven, Signed
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
 from quorate.node.loop_turn import Turn, Work

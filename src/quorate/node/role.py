@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar, NamedTuple, TypeAlias
 
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value
-from quorate.model.node_departure import Obligations
-from quorate.model.node_problems import NodeProblem
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.networks.node_departure import Obligations
+from quorate.model.nodes.node_problems import NodeProblem
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn

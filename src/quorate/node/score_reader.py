@@ -8,11 +8,11 @@ from cachetools import FIFOCache
 
 from quorate.ledger.reputation import SCORING, get_score_key
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode, type_tag_in
 from quorate.model.dispute import Refuted
-from quorate.model.score_feed import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
+from quorate.model.market.score_feed import PAGE_EVENTS, AskScores, ScoreChange, ScoreFeed, ScoreNews
+from quorate.model.serialization.codec import decode, type_tag_in
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Proven
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.ledger_client import LedgerClient, ledger_silent
 from quorate.node.loop_turn import Turn

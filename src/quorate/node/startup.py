@@ -14,7 +14,7 @@ from quorate.errors import NotAMember
 from quorate.execute.cpu_share import LOOK_S, CpuAccount
 from quorate.home.config import REPLACED, NodeConfig
 from quorate.home.paths import is_local
-from quorate.model.device_profiles import DeviceProfile, profile_named
+from quorate.model.nodes.device_profiles import DeviceProfile, profile_named
 from quorate.node.admission.certificate_renewal import Renewal
 from quorate.node.admission.client import call_authority
 from quorate.node.admission.listener import AdmissionListener

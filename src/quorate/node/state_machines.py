@@ -16,7 +16,7 @@ from typing import Generic, NamedTuple, TypeVar
 import msgspec
 from cachetools import FIFOCache
 
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, Millis
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

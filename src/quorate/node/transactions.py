@@ -13,9 +13,9 @@ from quorate.crypto.digests import body_digest
 from quorate.errors import QuorateError
 from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
 from quorate.messaging.envelopes import EnvelopeCodec, Message, Outgoing
-from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
-from quorate.model.signed_statements import Proven, Signed, quoted
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.signed_statements import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.evidence_store import EvidenceStore

@@ -64,10 +64,10 @@ from quorate.home.config import (
 )
 from quorate.home.paths import is_local
 from quorate.home.trust_store import TrustStore
-from quorate.model.addresses import parse_endpoint
-from quorate.model.consensus_port_types import Voter
-from quorate.model.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.network import LIMITS_MAX, Genesis
+from quorate.model.nodes.addresses import parse_endpoint
+from quorate.model.nodes.consensus_port_types import Voter
+from quorate.model.nodes.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes, prices_of, tiers_of
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.model.validators import SeatKeys

@@ -13,12 +13,12 @@ import msgspec
 
 from quorate.credentials.verify import IssuersClaims
 from quorate.execute.sandbox.command import LAYERS
-from quorate.model.grant import did_of
 from quorate.model.job import JobCore
-from quorate.model.job_labels import LABELS
+from quorate.model.job_parts.job_labels import LABELS
 from quorate.model.offer import GPU_JAIL, Offer
 from quorate.model.program import CONTAINER, NATIVE, PINNED_CONTAINER, RUNTIME
-from quorate.model.tensors import TENSORS
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.users.grant import did_of
 from quorate.privacy.tiers import tier_named, tier_of
 from quorate.verify.methods import method_of
 

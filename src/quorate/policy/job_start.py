@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.errors import QuotaReached
-from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
+from quorate.model.sentences.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.policy.facts import JobQuestion, Question
 from quorate.policy.read import Policy
 from quorate.policy.rulebook import Rulebook

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from quorate.errors import BadText, PolicyRefused, StaleText, TooLarge
-from quorate.model.policy_views import PolicyView
+from quorate.model.responses.policy_views import PolicyView
 from quorate.policy.read import ANY_REGION, EmergencyOrder, Policy, policy_warnings, read_order, read_policy
 from quorate.texts.authorities import Authorities, require_successor
 from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, Resolver, SignedText, no_resolver, read_signed, signers_of

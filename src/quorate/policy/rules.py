@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.errors import PolicyRefused
-from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
+from quorate.model.sentences.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.policy.facts import BESIDE_JOB, JAIL_LAYERS, OLDER_KINDS, AskedAt, Fields, Question, proven_by
 from quorate.policy.read import Policy, RulesAt
 from quorate.texts.cel import Fault

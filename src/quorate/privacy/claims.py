@@ -5,10 +5,10 @@ from __future__ import annotations
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Execution
 from quorate.model.claim import BY_PROCESSOR_TIME, ClaimBody, Vote
-from quorate.model.codec import encode
-from quorate.model.output import ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
+from quorate.model.runs.output import ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
+from quorate.model.runs.workspace import files_bytes
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, Fuel
-from quorate.model.workspace import files_bytes
 
 FUEL_BUCKET_MIN = 1024
 MEMORY_BUCKET_MIN = 1 << 20

@@ -17,9 +17,9 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.errors import MalformedEvidence, OtherMeasurement, OtherNonce
 from quorate.model.attestation import VM_FAMILIES
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import encode
 from quorate.model.enclave import MemberEvidence
 from quorate.model.job import JobCore
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, NodeId
 
 if TYPE_CHECKING:

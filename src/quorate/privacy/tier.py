@@ -21,15 +21,15 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import InvalidField
 from quorate.execute.engine import Execution
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import decode
 from quorate.model.demands import SIMULATED, Level
 from quorate.model.job import Job, JobCore, PrivacyWord
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
-from quorate.model.output import Output
-from quorate.model.sentence_wording import SHOWN, Wording
+from quorate.model.responses.views import SessionQuote
+from quorate.model.runs.output import Output
+from quorate.model.sentences.sentence_wording import SHOWN, Wording
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, JobId, NodeId
-from quorate.model.views import SessionQuote
 
 OutputPart = Literal["result", "log"]
 OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]
@@ -238,7 +238,7 @@ class TierCells(NamedTuple):
 
 
 class TierWords(NamedTuple):
-    """What people are told. A receipt carries frozen copies of some (`model/frozen_sentences.py`), so all may be
+    """What people are told. A receipt carries frozen copies of some (`model/sentences/frozen_sentences.py`), so all may be
     reworded."""
 
     summary: str

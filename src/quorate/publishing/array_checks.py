@@ -8,7 +8,7 @@ from quorate.errors import BadScript
 from quorate.execute.native.step_chain import list_outputs
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.model.step_array import ELEMENTS_FOLDER
+from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.publishing.step_results import StepRun
 
 

@@ -29,7 +29,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
-from quorate.model.source_lock import SourceArchive
+from quorate.model.locks.source_lock import SourceArchive
 from quorate.model.units import MIB
 from quorate.publishing.leaks.search import LeakSearch
 from quorate.publishing.licenses import has_free_license

@@ -31,7 +31,7 @@ from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.script_source import command_source, python_source
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_fault
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.excluded_files import is_of_tool, is_secret

@@ -32,9 +32,9 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
-from quorate.model.large_files import LargeFile
-from quorate.model.source_lock import SourceLock
-from quorate.model.trap import RunStatus
+from quorate.model.locks.source_lock import SourceLock
+from quorate.model.runs.large_files import LargeFile
+from quorate.model.runs.trap import RunStatus
 from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.probes import Finding, Probe, judge_probe, list_probes, require_reproduced
 from quorate.publishing.progress import Progress

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.bundle.format import StepFiles
 from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import plural, printable, some
-from quorate.model.step_array import ELEMENTS_FOLDER
+from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.publishing.decisions import Consent, Select, read_decisions
 from quorate.publishing.disclosure import STDOUT, list_undisclosed
 

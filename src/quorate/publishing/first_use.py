@@ -25,8 +25,8 @@ from quorate.execute.sandbox.backend import MACHINE, choose_own_backend
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.files.file_formatting import file_size
 from quorate.files.user_notes import StatusNote
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.source_lock import SourceLock
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.source_lock import SourceLock
 from quorate.publishing.packages import prepare_packages, prepare_runtime
 from quorate.publishing.progress import Progress
 from quorate.publishing.recipe_runs import RecipeRun

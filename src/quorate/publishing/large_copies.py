@@ -22,8 +22,8 @@ from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField, QuorateError
 from quorate.files.file_formatting import file_size, printable, some
 from quorate.files.free_space import measure_free_bytes
 from quorate.files.job_paths import name_of
-from quorate.model.dataset import DataSet
-from quorate.model.large_files import LargeFile, LocalFile
+from quorate.model.job_parts.dataset import DataSet
+from quorate.model.runs.large_files import LargeFile, LocalFile
 
 if TYPE_CHECKING:
     from quorate.client.api_client import ApiClient

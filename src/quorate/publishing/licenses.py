@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from email.parser import HeaderParser
 
 from quorate.environments.conda.r_description import read_fields
-from quorate.model.source_lock import SourceArchive
+from quorate.model.locks.source_lock import SourceArchive
 from quorate.model.units import KIB
 
 METADATA_BYTES_MAX = 256 * KIB

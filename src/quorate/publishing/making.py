@@ -49,7 +49,7 @@ from quorate.client.wall_clock import now_ms
 from quorate.execute.blocking import run_blocking
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB, Millis
 from quorate.publishing import withholding
 from quorate.publishing.carried_sources import carry_sources, restore_sources

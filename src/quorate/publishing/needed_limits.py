@@ -19,7 +19,7 @@ from quorate.errors import ContradictoryOptions, DiskFull, UnsupportedMachine
 from quorate.files.file_formatting import file_size
 from quorate.files.free_space import find_nearest_folder, measure_free_bytes
 from quorate.model.job import JobLimits
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import MIB
 
 SPACE_MARGIN = 1.25

@@ -33,7 +33,7 @@ from quorate.files.file_formatting import some
 from quorate.files.private import world_error
 from quorate.files.replacement import open_replacement
 from quorate.files.user_notes import ImportantNote
-from quorate.model.source_lock import SourceArchive
+from quorate.model.locks.source_lock import SourceArchive
 from quorate.publishing.recipe_runs import RecipeRun
 
 Note = Callable[[str], None]

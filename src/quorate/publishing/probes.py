@@ -25,8 +25,8 @@ from quorate.execute.native.step_chain import JobTree, list_outputs, list_record
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.guest.starter.matplotlib_files import MATPLOTLIB_CONFIG
-from quorate.model.large_files import LargeFile, LocalFile
-from quorate.model.trap import RunStatus
+from quorate.model.runs.large_files import LargeFile, LocalFile
+from quorate.model.runs.trap import RunStatus
 from quorate.publishing.project_record import hash_file
 from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.project_view import list_parents

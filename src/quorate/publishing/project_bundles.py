@@ -39,11 +39,11 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
-from quorate.model.codec import encode
-from quorate.model.large_files import LocalFile
-from quorate.model.trap import RunStatus
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
-from quorate.model.workspace import RunInput
 from quorate.publishing.array_checks import list_warnings
 from quorate.publishing.author_results import compare_results, tell_differences
 from quorate.publishing.bundle_contents import BundleContents

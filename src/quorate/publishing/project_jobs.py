@@ -28,10 +28,10 @@ from quorate.execute.native.step_chain import (
 )
 from quorate.files.job_paths import name_of
 from quorate.guest.starter import RECORD
-from quorate.model.run_settings import SEPARATE_STEPS_FILE
-from quorate.model.step_array import ARRAY_FILE
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
+from quorate.model.runs.step_array import ARRAY_FILE
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.project_runs import name_step

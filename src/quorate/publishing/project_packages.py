@@ -27,10 +27,10 @@ from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.project_files import LOCK_FILE
 from quorate.files.user_notes import ImportantNote, VersionNote
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
-from quorate.model.source_lock import PackageBuild, SourceLock
-from quorate.model.wheel_lock import Wheel
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.source_lock import PackageBuild, SourceLock
+from quorate.model.locks.wheel_lock import Wheel
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord, find_saved_command
 from quorate.publishing.saved_permissions import Permission, remember_permissions

@@ -28,8 +28,8 @@ from quorate.files.job_paths import name_of
 from quorate.files.private import FILE_MODE, make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
-from quorate.model.run_settings import StepKind
-from quorate.model.step_array import ELEMENTS_MAX
+from quorate.model.runs.run_settings import StepKind
+from quorate.model.runs.step_array import ELEMENTS_MAX
 from quorate.model.units import DIGEST_BYTES, HOUR_MS, MIB
 from quorate.publishing.progress import Progress
 from quorate.scripts.job_files import placed

@@ -24,7 +24,7 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import LOCK_FILE
 from quorate.files.user_notes import ImportantNote
-from quorate.model.step_array import ELEMENTS_FOLDER
+from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.publishing.author_results import compare_results
 from quorate.publishing.decisions import read_decisions
 from quorate.publishing.making import LocalRunner

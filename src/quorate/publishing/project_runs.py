@@ -56,10 +56,10 @@ from quorate.execute.packages.cache import for_each
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
-from quorate.model.large_files import LargeFile, LocalFile
-from quorate.model.run_settings import SEPARATE_STEPS_FILE, Step
-from quorate.model.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
-from quorate.model.trap import RunStatus
+from quorate.model.runs.large_files import LargeFile, LocalFile
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE, Step
+from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import HOUR_MS, MIB, Millis
 from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.author_results import tell_differences

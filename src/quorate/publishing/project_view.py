@@ -25,9 +25,9 @@ from quorate.files.job_paths import OUTSIDE, name_of
 from quorate.files.project_files import LOCK_FILE
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.guest.starter.tool_state import BUILD_PRODUCT
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.model.units import MIB
-from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.project_record import ProjectRecord
 from quorate.scripts.excluded_files import NEVER_MISSED, has_secret_name, is_of_history, is_of_tool

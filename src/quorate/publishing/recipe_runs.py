@@ -38,12 +38,12 @@ from quorate.execute.native.editions import entry_has_starter, find_edition, req
 from quorate.execute.native.program import lock_of, native_program
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.starter_packing import STARTER
-from quorate.model.codec import decode
 from quorate.model.job import JobCore
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
 from quorate.model.program import DEPENDENCIES_MAX, GIVEN, Program
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
+from quorate.model.runs.workspace import RUN_INPUT, RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import HOUR_MS, Millis
-from quorate.model.workspace import RUN_INPUT, RunInput
 
 _OWN_RECEIPT = "use the job's receipt to show the vote: quorate receipt JOB"
 

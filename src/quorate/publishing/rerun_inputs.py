@@ -14,8 +14,8 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.step_array import ARRAY_FILE
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.step_array import ARRAY_FILE
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.publishing.checkouts import (
     Checkout,
     find_job_path,

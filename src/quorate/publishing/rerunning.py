@@ -39,8 +39,8 @@ from quorate.files.file_formatting import file_size, plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote, WaitingNote
-from quorate.model.step_array import ARRAY_FILE, StepArray
-from quorate.model.trap import RunStatus
+from quorate.model.runs.step_array import ARRAY_FILE, StepArray
+from quorate.model.runs.trap import RunStatus
 from quorate.publishing import first_use, packages
 from quorate.publishing.checkouts import check_network_attempts, check_new_files, matches_placeholder
 from quorate.publishing.differences import Difference, find_differences

@@ -20,7 +20,7 @@ from quorate.execute.native.array_elements import move_outputs
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import JobTree, list_outputs, list_recorded, read_tree
 from quorate.files.job_paths import JobFolders, name_of
-from quorate.model.large_files import LargeFile, LocalFile
+from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.publishing.project_view import is_users_file, list_parents
 
 RECORDED_PATHS_MAX = 5000

@@ -41,7 +41,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.private import replace_file
 from quorate.files.saved_text import read_text
 from quorate.files.zip_archives import ZIP_MAGIC
-from quorate.model.workspace import PACKAGES
+from quorate.model.runs.workspace import PACKAGES
 from quorate.publishing.disclosure import STDOUT
 from quorate.publishing.leaks.search import read_beginning
 from quorate.publishing.leaks.texts import unpack

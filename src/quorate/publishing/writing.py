@@ -39,8 +39,8 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import LargeContent, hash_content, list_contents, measure_content
 from quorate.client.user_warnings import describe_refutation
 from quorate.errors import AlreadyRefuted, BadBundle, InvalidField, NotFinished, PolicyRefused, QuorateError
-from quorate.model.codec import decode, encode
-from quorate.model.workspace import RunInput
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode, encode
 from quorate.publishing.differences import hash_salted
 from quorate.publishing.large_copies import LargeFolderDraft, fetch_data_set, require_space_beside
 from quorate.publishing.needed_limits import lower_output_limit

@@ -7,9 +7,9 @@ from contextlib import suppress
 import msgspec
 
 from quorate.errors import MalformedBytes, QuorateError
-from quorate.model import json_form
-from quorate.model.codec import decode, encode, entry_in, type_tag
 from quorate.model.outcome import Receipt
+from quorate.model.serialization import json_form
+from quorate.model.serialization.codec import decode, encode, entry_in, type_tag
 from quorate.receipt.json_files import require_same_values
 from quorate.receipt.newer_releases import refuse_newer
 

@@ -6,8 +6,8 @@ The ledger has seen only the opening of the channel. The payer's node and the pa
 from __future__ import annotations
 
 from quorate.market.channel_dues import check_channel, due_micro
-from quorate.model.channel import ChannelOpened
 from quorate.model.network import Checkpoint
+from quorate.model.payments.channel import ChannelOpened
 from quorate.model.protocols import rules_among
 from quorate.receipt.parsed_receipt import ParsedReceipt, require, short
 

@@ -12,8 +12,8 @@ from quorate.cohort.selection import panel_order
 from quorate.crypto.sealing import public_result_tag
 from quorate.ledger.contracts import changes_nothing, decode_successful_call
 from quorate.model.agreement import PanelMembers
-from quorate.model.contract import ID_BYTES
-from quorate.model.contract_call import CallOutcome, ContractCall, ContractTransfer
+from quorate.model.contracts.contract import ID_BYTES
+from quorate.model.contracts.contract_call import CallOutcome, ContractCall, ContractTransfer
 from quorate.model.settlement import CallSettled, Payment, Settlement
 from quorate.model.units import NodeId
 from quorate.receipt.parsed_receipt import ParsedReceipt, require

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.errors import EvidenceRefused
-from quorate.model.sentence_wording import Wording
+from quorate.model.sentences.sentence_wording import Wording
 from quorate.privacy.enclave_evidence import vouched_body
 from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
 

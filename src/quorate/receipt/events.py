@@ -10,12 +10,12 @@ from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint, last
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
 from quorate.ledger.event_log import event_leaf
-from quorate.model.codec import V, decode
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.protocols import require_spoken
-from quorate.model.service_receipt import RecordProof
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.serialization.codec import V, decode
+from quorate.model.services.service_receipt import RecordProof
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 
 
 def verify_event_inclusion(proven: Proven, history: ValidatorHistory, check: Callable[[Signed], None]) -> Checkpoint:

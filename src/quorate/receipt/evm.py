@@ -9,7 +9,7 @@ from importlib.resources import files
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.secp256k1 import is_evm_signature
 from quorate.errors import BadCommitment, BadSignature
-from quorate.model.evm import EvmReceipt, EvmSignature, EvmStatement
+from quorate.model.contracts.evm import EvmReceipt, EvmSignature, EvmStatement
 from quorate.model.units import JobId
 from quorate.model.validators import ValidatorSet
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorate.crypto.digests import value_digest
-from quorate.model.codec import decode
-from quorate.model.history_pin import HistoryClaim, SequencerClaim
+from quorate.model.history.history_pin import HistoryClaim, SequencerClaim
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.outcome import Receipt
-from quorate.model.signed_statements import Proven
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.validators import Handover
 
 

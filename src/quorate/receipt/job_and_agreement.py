@@ -16,16 +16,16 @@ from quorate.execute.kinds import agreed_engine, kind_of
 from quorate.market.offer_fit import broken_terms, misfit
 from quorate.market.pricing import escrow_micro, job_price_at_most, prices_for, spend_at_most
 from quorate.model.agreement import EscrowOpened, RosterEntry
-from quorate.model.channel import ChannelOpened
-from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER
-from quorate.model.key_recovery import KeysReplaced
-from quorate.model.minimum_protocol import protocol_of
 from quorate.model.network import Checkpoint, check_caps
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.payments.channel import ChannelOpened
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.serialization.minimum_protocol import protocol_of
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import ROUNDS_MAX, Digest
+from quorate.model.users.key_recovery import KeysReplaced
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.channel import check_opening
 from quorate.receipt.contract_call import check_panel

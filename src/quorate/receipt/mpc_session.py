@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.demands import Demands
-from quorate.model.sentence_wording import SHOWN, Wording
+from quorate.model.sentences.sentence_wording import SHOWN, Wording
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.verify.collusion_odds import odds

@@ -16,8 +16,8 @@ from typing import Any
 import msgspec
 
 from quorate.errors import MalformedBytes, OtherVersion
-from quorate.model.codec import entry_in
 from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.serialization.codec import entry_in
 from quorate.model.text_encodings import as_utf8
 
 _FORMAT = re.compile(r"quorate [a-z ]{1,32} ([2-9]|[1-9][0-9]{1,8})")

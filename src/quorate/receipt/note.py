@@ -8,9 +8,9 @@ import msgspec
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import QuorateError
-from quorate.model.codec import decode, encode
-from quorate.model.note import NOTE_FORMAT, NoteReceipt, NoteSpent
+from quorate.model.payments.note import NOTE_FORMAT, NoteReceipt, NoteSpent
 from quorate.model.protocols import require_spoken
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.receipt.events import verify_recorded_event
 from quorate.receipt.json_files import readable_json, require_same_values

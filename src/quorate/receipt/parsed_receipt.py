@@ -20,18 +20,18 @@ from quorate.ledger.payouts import Judgement, judge_ballots
 from quorate.market.pricing import meter_of, prices_for
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers
 from quorate.model.assignment import Assignment
-from quorate.model.channel import ChannelOpened, Funding, Voucher
 from quorate.model.claim import RoundClose
-from quorate.model.codec import V, decode, type_tag
-from quorate.model.identity import KeyBundle
 from quorate.model.job import Job
-from quorate.model.key_recovery import KeysReplaced
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt, RoundRecord
+from quorate.model.payments.channel import ChannelOpened, Funding, Voucher
+from quorate.model.serialization.codec import V, decode, type_tag
 from quorate.model.settlement import Settlement
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import Digest, JobId, NodeId
+from quorate.model.users.key_recovery import KeysReplaced
 from quorate.privacy.enclave_evidence import verified
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from quorate.crypto.digests import body_digest, digest
 from quorate.model.assignment import Ack, Assignment
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
 from quorate.model.outcome import RoundRecord
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import check_evidence

@@ -14,11 +14,11 @@ import msgspec
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes
 from quorate.execute.runtimes.published import runtime_of
-from quorate.model.codec import decode, encode
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.source_lock import decode_lock
+from quorate.model.locks.wheel_lock import WheelLock
 from quorate.model.program import FUNCTION, NATIVE, RUNTIME
-from quorate.model.source_lock import decode_lock
-from quorate.model.wheel_lock import WheelLock
+from quorate.model.serialization.codec import decode, encode
 
 LOCK_BYTES_MAX = max(EnvironmentLock.size_max, WheelLock.size_max)
 _EMPTY_LOCKS = (WheelLock(wheels=()), EnvironmentLock(conda=(), wheels=()))

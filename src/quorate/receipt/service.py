@@ -22,15 +22,15 @@ from quorate.crypto.checkpoints import ValidatorHistory, last_era, tolerance
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import BadSignature, MalformedBytes, QuorateError
-from quorate.model.codec import V, decode, encode, type_tag
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
-from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
-from quorate.model.service import ServiceChanged, ServiceRecord
-from quorate.model.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
-from quorate.model.service_slot import MessageAnswered
+from quorate.model.sentences.sentence_wording import CARRIED, SHOWN, Wording
+from quorate.model.serialization.codec import V, decode, encode, type_tag
+from quorate.model.services.service import ServiceChanged, ServiceRecord
+from quorate.model.services.service_receipt import SERVICE_FORMAT, MemberWord, RecordProof, ServiceReceipt
+from quorate.model.services.service_slot import MessageAnswered
+from quorate.model.services.web import WebRequest
 from quorate.model.units import Digest
-from quorate.model.web import WebRequest
 from quorate.receipt.events import verify_recorded_event
 from quorate.receipt.json_files import readable_json, require_same_values
 from quorate.receipt.newer_releases import refuse_newer_file

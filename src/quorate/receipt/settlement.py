@@ -15,8 +15,8 @@ from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat
 from quorate.ledger.payouts import build_settlement, compute_payments, judge_ballots
 from quorate.ledger.rule import BlockContext
 from quorate.market.pricing import attempt_pay, spend_at_most
-from quorate.model.channel import ChannelOpened
 from quorate.model.network import Checkpoint
+from quorate.model.payments.channel import ChannelOpened
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import NodeId
 from quorate.receipt.channel import check_voucher

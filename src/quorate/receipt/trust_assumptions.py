@@ -12,11 +12,11 @@ from quorate.crypto.checkpoints import last_era, tolerance, trust_of
 from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import JobCore
-from quorate.model.model_split import split_lines
+from quorate.model.job_parts.model_split import split_lines
+from quorate.model.job_parts.resources import PLAIN
 from quorate.model.offer import ON_RAY, Offer
 from quorate.model.outcome import Receipt
-from quorate.model.resources import PLAIN
-from quorate.model.sentence_wording import CARRIED, SHOWN, WITHOUT_ENGINE, Wording
+from quorate.model.sentences.sentence_wording import CARRIED, SHOWN, WITHOUT_ENGINE, Wording
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import describe_enclave_roots
 from quorate.receipt.mpc_session import describe_session

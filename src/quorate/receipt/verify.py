@@ -36,12 +36,12 @@ import msgspec
 
 from quorate.errors import BadCommitment, MalformedBytes, QuorateError, UnsupportedMachine
 from quorate.ledger.status_codes import Refusal
-from quorate.model.codec import decode, encode
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
 from quorate.model.program import NATIVE
 from quorate.model.protocols import require_spoken
-from quorate.model.sentence_wording import CARRIED, SHOWN
+from quorate.model.sentences.sentence_wording import CARRIED, SHOWN
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.text_encodings import as_utf8
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, Millis
 from quorate.privacy.tiers import tier_of

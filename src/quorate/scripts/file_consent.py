@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.files.file_formatting import file_size, plural, some
-from quorate.model.workspace import FILES_MAX
+from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import is_secret
 from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, is_below, named_as
 from quorate.scripts.tracked_files import find_tracked

@@ -18,8 +18,8 @@ from typing import NamedTuple, TypeAlias
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, quote_word
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.runs.workspace import FILES_MAX, RunFile, path_fault
 from quorate.model.units import MIB
-from quorate.model.workspace import FILES_MAX, RunFile, path_fault
 from quorate.scripts.excluded_files import Sieve
 
 Named: TypeAlias = str | os.PathLike[str]

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any, Literal
 
 from quorate.environments.version_options import VersionOptions
-from quorate.model.dataset import DataSet
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import DataSet
 from quorate.model.network import LIMITS_MAX
+from quorate.model.runs.large_files import LocalFile
 from quorate.scripts.job_files import Named
 from quorate.scripts.named_limits import NamedLimits
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from urllib.parse import unquote_to_bytes, urlsplit
 
 from quorate.errors import NoNetwork
-from quorate.model.addresses import NodeAddress
+from quorate.model.nodes.addresses import NodeAddress
 
 HEAD_START_S = 1.0
 REFUSED_PAUSE_S = 30

@@ -20,10 +20,10 @@ from nacl.exceptions import CryptoError
 
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadSignature, BadText, MalformedBytes, TooFewSignatures
-from quorate.model.codec import decode, encode
-from quorate.model.grant import DID, did_of
-from quorate.model.identity import KeyBundle
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest
+from quorate.model.users.grant import DID, did_of
 from quorate.texts.strict_parsers import Refusal, json_bytes, read_json, typed
 
 CLAUSE_TYPE = "application/vnd.quorate.clause+toml"

@@ -13,8 +13,8 @@ from quorate.crypto.digests import digest
 from quorate.model.agreement import Agreement
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Claim, ClaimBody, Commit, Opening
-from quorate.model.codec import encode
-from quorate.model.trap import RunStatus, is_votable
+from quorate.model.runs.trap import RunStatus, is_votable
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, NodeId
 from quorate.verify.methods import method_of
 

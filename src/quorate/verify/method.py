@@ -1,7 +1,7 @@
 """A proof method says who has to agree on a result, and what that is worth. Each one is a file in `verify/methods/`.
 
 `Method` describes the plainest method: all members run the job, and all must agree. A method overrides what differs,
-and has its sentences in `model/frozen_sentences.py`. Matching, rounds, ledger, quote and receipt ask this object. They
+and has its sentences in `model/sentences/frozen_sentences.py`. Matching, rounds, ledger, quote and receipt ask this object. They
 never ask for its name.
 """
 
@@ -14,7 +14,7 @@ from msgspec.structs import asdict
 from quorate.model.demands import Proof
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
-from quorate.model.sentence_wording import CARRIED, SHOWN, Wording
+from quorate.model.sentences.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.model.verdict import Verdict
 from quorate.verify.collusion_odds import Odds, odds
 

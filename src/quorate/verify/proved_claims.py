@@ -20,11 +20,11 @@ from quorate.language.host import Call, CallEnd, CallStatus
 from quorate.language.opcodes import Trap
 from quorate.language.state import ContractState
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import decode, encode
+from quorate.model.contracts.stark import StarkProof, StarkStatement
 from quorate.model.job import Job
-from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import JOB_PROOF_BYTES_MAX, ProofFiles
-from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, NodeId
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
 from quorate.verify.stark.statements import decode_argument, require_canonical, require_same

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
 from quorate.model.demands import Proof
-from quorate.model.sentence_wording import CARRIED
-from quorate.model.trap import is_votable
+from quorate.model.runs.trap import is_votable
+from quorate.model.sentences.sentence_wording import CARRIED
 from quorate.model.units import Digest, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.verify.methods import method_of

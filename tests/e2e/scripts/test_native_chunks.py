@@ -10,7 +10,7 @@ from quorate.guest.calling import FUNCTION, RAISED, RETURNED
 from quorate.guest.chunks import pack_chunk
 from quorate.guest.values import pack, unpack
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.script import Script
 
 pytestmark = pytest.mark.slow

@@ -17,7 +17,7 @@ import quorate
 from quorate.client.drafting.request_to_job import RunRequest, python_runnable
 from quorate.client.records.clock_and_seed_check import has_drawn_secrets
 from quorate.client.records.run_record_check import RunRecord
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.settings.host_settings import world_parts, zone_of
 
 pytestmark = pytest.mark.slow

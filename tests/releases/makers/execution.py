@@ -32,8 +32,8 @@ from quorate.execute.native.rootfs import root_digest
 from quorate.execute.native.store import NativeStore
 from quorate.execute.runtimes.published import published
 from quorate.execute.wasm.wasmtime_engine import engine_version
-from quorate.model.codec import encode
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import encode
 from quorate.products.services.runtime.machine import HARNESS
 from quorate.verify.stark.system import shipped
 

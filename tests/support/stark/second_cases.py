@@ -17,7 +17,7 @@ from quorate.errors import ProofTooLong
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
 from quorate.language.opcodes import TABLE
-from quorate.model.stark import CLASSES, StarkArgument, StarkProof, StarkStatement
+from quorate.model.contracts.stark import CLASSES, StarkArgument, StarkProof, StarkStatement
 
 _NAMES: Final = ("b", "a", "Z", "_c", "ab")
 """Their order by bytes is neither this one nor that of the alphabet."""

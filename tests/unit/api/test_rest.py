@@ -28,10 +28,10 @@ from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
 from quorate.errors import NetworkRunning, PathTooLong, WorldError
 from quorate.home.config import SOCKET_PATH_BYTES_MAX
-from quorate.model.codec import decode, encode
-from quorate.model.json_form import to_json
 from quorate.model.network import Genesis
 from quorate.model.outcome import Outcome
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.serialization.json_form import to_json
 from quorate.model.submission import Await, JobIds, Submission
 from quorate.model.units import JobId
 

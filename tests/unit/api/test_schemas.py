@@ -16,9 +16,9 @@ from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot
 from quorate.model.claim import RoundClose
+from quorate.model.responses.views import JobView, NoteView
 from quorate.model.settlement import Payment, Settlement
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
-from quorate.model.views import JobView, NoteView
 from quorate.node.roles.requester.monitoring import version_of
 from quorate.node.roles.requester.views import view_of
 
@@ -106,7 +106,7 @@ def test_money(state: JobState, desk: BoxedHandler) -> None:
         time_ms=NOW,
         note="",
     )
-    from quorate.model.codec import encode
+    from quorate.model.serialization.codec import encode
 
     proven = msgspec.structs.replace(desk.prove(Digest(bytes(32)), state.job_id), event=encode(settlement))
     assert (at(state).paid_micro, at(state).price_max_micro) == (0, 3000)

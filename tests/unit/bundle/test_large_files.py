@@ -25,7 +25,7 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import COPY_BYTES, FolderSource, LargeContent, ResultFiles
 from quorate.errors import ContradictoryOptions, DiskFull, UnreadableFile
 from quorate.model.job import JobLimits
-from quorate.model.large_files import LargeFile
+from quorate.model.runs.large_files import LargeFile
 from quorate.model.units import HOUR_MS, MIB
 from quorate.publishing import needed_limits
 from quorate.publishing.differences import find_differences

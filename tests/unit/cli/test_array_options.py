@@ -5,7 +5,7 @@ from tests.support.scripts import write
 
 from quorate.cli.options.array_options import parse_array
 from quorate.errors import InvalidField, UserError
-from quorate.model.step_array import ELEMENTS_MAX, decode_array
+from quorate.model.runs.step_array import ELEMENTS_MAX, decode_array
 
 
 @pytest.fixture(autouse=True)

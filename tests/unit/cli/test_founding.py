@@ -14,7 +14,7 @@ from quorate.errors import AlreadyJoined, InvalidField, NoNetwork
 from quorate.home.config import load_genesis
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import list_violations
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.node.deployment.joint_network import found_together, make_card, read_card_file
 from quorate.node.deployment.new_network import TREASURY_MICRO
 

@@ -6,8 +6,8 @@ import pytest
 
 from quorate.cli.machines.admission import remove
 from quorate.cli.terminal import foreground
-from quorate.model.admission_views import RemovalView
-from quorate.model.governance_views import GovernorsView, GovernorView
+from quorate.model.responses.admission_views import RemovalView
+from quorate.model.responses.governance_views import GovernorsView, GovernorView
 
 
 @pytest.mark.parametrize(("address", "warns"), [("north.example:7700", False), ("", True)])

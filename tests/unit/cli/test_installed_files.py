@@ -21,7 +21,7 @@ from tests.support.values import quorum
 from quorate.client.installation_check import is_compiled_from
 from quorate.client.proofs.endorsements import new_issuer
 from quorate.errors import BadText
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 from quorate.node.build_manifest import LIST_NAME, own_build
 from quorate.receipt.verify import to_json
 from quorate.texts.release_manifest import FILE_LIST_TYPE, list_text, listed_files

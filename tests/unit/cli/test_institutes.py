@@ -21,11 +21,11 @@ from quorate.errors import MissingEngine, PolicyRefused, WorldError
 from quorate.home.config import load_config, load_genesis
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import list_violations
-from quorate.model.admission_views import MemberView
-from quorate.model.codec import decode
-from quorate.model.founding import FoundingCard
-from quorate.model.governance_views import GovernorsView, GovernorView
-from quorate.model.views import LedgerView, ValidatorView
+from quorate.model.networks.founding import FoundingCard
+from quorate.model.responses.admission_views import MemberView
+from quorate.model.responses.governance_views import GovernorsView, GovernorView
+from quorate.model.responses.views import LedgerView, ValidatorView
+from quorate.model.serialization.codec import decode
 from quorate.node.deployment import control, go_build, joint_network, validator_keys
 from quorate.node.deployment.processes import Process
 

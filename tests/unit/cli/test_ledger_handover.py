@@ -22,7 +22,7 @@ from quorate.cli.machines.ledger_handover import hand_over
 from quorate.cli.terminal import foreground
 from quorate.errors import MissingEngine, PolicyRefused
 from quorate.home.config import load_config
-from quorate.model.views import LedgerView
+from quorate.model.responses.views import LedgerView
 from quorate.node import wiring
 from quorate.node.deployment import go_build, handover
 from quorate.node.deployment.member_keys import identity_in

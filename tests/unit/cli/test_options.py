@@ -28,10 +28,10 @@ from quorate.errors import (
     UnusedDependency,
     UserError,
 )
-from quorate.model.codec import decode
-from quorate.model.resources import PLAIN
+from quorate.model.job_parts.resources import PLAIN
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import KIB, MIB
-from quorate.model.workspace import RunInput
 
 COMMAND = """(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i32)))
   (memory (export "memory") 1) (func (export "_start")))"""

@@ -31,9 +31,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, is_proof
 from quorate.language.assembler import assemble
 from quorate.language.binary import address_of
-from quorate.model.codec import decode, encode
-from quorate.model.grant import did_of
-from quorate.model.stark import StarkProof
+from quorate.model.contracts.stark import StarkProof
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.users.grant import did_of
 from quorate.texts.signed import SignedText, read_signed, sign
 from quorate.verify.stark.statements import build_argument
 from quorate.verify.stark.system import ProofSystem, shipped

@@ -14,7 +14,7 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting.input_sources import is_contract
 from quorate.execute.contracts.outcomes import arguments_of
-from quorate.model.stark import CYCLES_MAX, PROVE_MS
+from quorate.model.contracts.stark import CYCLES_MAX, PROVE_MS
 
 SCORE = str(ROOT / "examples/proofs/score.py")
 FIGURES = ("bar=700", "income=90000", "debts=4000", "years=9")

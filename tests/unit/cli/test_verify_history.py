@@ -12,7 +12,7 @@ from quorate.cli.terminal import foreground
 from quorate.cli.verify.command import CODES
 from quorate.cli.verify.history import with_history
 from quorate.errors import NoNetwork
-from quorate.model.history_pin import NO_VALIDATORS, HistoryClaim, HistoryView, SequencerClaim
+from quorate.model.history.history_pin import NO_VALIDATORS, HistoryClaim, HistoryView, SequencerClaim
 from quorate.receipt.verify import ReceiptCheck
 
 pytestmark = pytest.mark.slow

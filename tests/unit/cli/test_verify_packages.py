@@ -19,10 +19,10 @@ from quorate.crypto import ristretto
 from quorate.errors import UnknownBlob, UnsupportedMachine
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES, native_program
-from quorate.model.codec import encode
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel, WheelLock
 from quorate.model.outcome import Receipt
-from quorate.model.wheel_lock import Wheel, WheelLock
+from quorate.model.serialization.codec import encode
 from quorate.receipt.runtime_and_packages import describe_program
 from quorate.receipt.trust_assumptions import correct_engine
 from quorate.receipt.verify import from_json, to_json

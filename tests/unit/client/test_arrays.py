@@ -26,12 +26,12 @@ from quorate.client.results.result import Result, read_array
 from quorate.crypto.sealing import public_result_tag
 from quorate.errors import ContradictoryOptions, InvalidField, JobFailed, MalformedBytes, TooLarge, UserError
 from quorate.model.claim import Vote
-from quorate.model.codec import decode, encode
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.outcome import Delivered, Outcome
-from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome
+from quorate.model.responses.views import JobView
+from quorate.model.runs.output import ArrayInput, ArrayOutcome, ElementOutcome
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import KIB, MIB
-from quorate.model.views import JobView
 
 pytestmark = pytest.mark.slow
 

@@ -32,7 +32,7 @@ from quorate.errors import (
 )
 from quorate.execute.wasm.link_check import import_name
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.resources import PLAIN
+from quorate.model.job_parts.resources import PLAIN
 from quorate.model.units import MIB
 
 COMMAND = """(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i32)))

@@ -14,7 +14,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.crypto.data_sealing import DataCipher
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnknownData, UnreadableFile
-from quorate.model.dataset import CHUNK_BYTES, DATA_BYTES_MAX
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DATA_BYTES_MAX
 
 TRIPS = sealed_set({"trips.csv": noise(50_000)})[0]
 

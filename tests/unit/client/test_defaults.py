@@ -15,11 +15,11 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits, best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
-from quorate.model.codec import decode
 from quorate.model.job import DEFAULT_LIMITS
+from quorate.model.responses.views import OfferLine
+from quorate.model.runs.workspace import NO_WORKSPACE, RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import HOUR_MS, MIB
-from quorate.model.views import OfferLine
-from quorate.model.workspace import NO_WORKSPACE, RunInput
 
 GUESTS = Path(__file__).parents[3] / "examples" / "guests"
 

@@ -8,7 +8,7 @@ from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.result_diff import byte_differences, run_differences
 from quorate.guest.calling import RETURNED
 from quorate.guest.values import pack
-from quorate.model.workspace import RunFile
+from quorate.model.runs.workspace import RunFile
 
 
 @pytest.mark.parametrize(

@@ -23,10 +23,10 @@ from quorate.errors import BadCommitment, BadSignature, PolicyRefused, QuorateEr
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState
 from quorate.model.agreement import Agreement, EscrowOpened
-from quorate.model.codec import decode, encode
 from quorate.model.demands import OWN_SEQUENCER, Demands, Proof
-from quorate.model.identity import Suite
-from quorate.model.resources import asked
+from quorate.model.job_parts.resources import asked
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import Suite
 from quorate.model.units import JobId, Millis
 from quorate.privacy.tier import SealedJob
 from quorate.verify.methods import method_of

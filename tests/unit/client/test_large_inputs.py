@@ -17,10 +17,10 @@ from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnsentF
 from quorate.execute.engine import ENDLESS_MS
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import entry_has_starter
-from quorate.model.codec import decode
-from quorate.model.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
-from quorate.model.workspace import RunInput
 
 pytestmark = pytest.mark.slow
 

@@ -29,8 +29,8 @@ from quorate.errors import ContradictoryOptions, NotAModel, TooLarge, Unsupporte
 from quorate.execute.engine import Execution
 from quorate.execute.models.native_script import write_arrays
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
-from quorate.model.tensors import NUMBER_BYTES
-from quorate.model.trap import RunStatus
+from quorate.model.runs.tensors import NUMBER_BYTES
+from quorate.model.runs.trap import RunStatus
 from quorate.policy.facts import job_facts
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]

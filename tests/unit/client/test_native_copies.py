@@ -12,9 +12,9 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.teams.job_copies import CopyChanges, OriginalJob, copy_of, keep_carried_packages
 from quorate.errors import InvalidField, MissingPackage
 from quorate.execute.native import host_requirements
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
-from quorate.model.wheel_lock import Wheel
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.steps import locking as packing
 from quorate.scripts.steps.job_packages import LockedPackages
 

@@ -20,8 +20,8 @@ from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_progra
 from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.model.job import JobLimits
 from quorate.model.network import LIMITS_MAX, NEW_NETWORK_LIMITS
+from quorate.model.responses.views import OfferLine
 from quorate.model.units import HOUR_MS, MIB
-from quorate.model.views import OfferLine
 
 GIB = 1024 * MIB
 

@@ -11,10 +11,10 @@ from quorate.client.results.result import Result
 from quorate.client.submission.preemption import resumed
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.model.claim import Vote
-from quorate.model.codec import decode
 from quorate.model.outcome import Outcome
-from quorate.model.output import ArrayOutcome, ElementOutcome, Output
-from quorate.model.workspace import RunFile, RunInput
+from quorate.model.runs.output import ArrayOutcome, ElementOutcome, Output
+from quorate.model.runs.workspace import RunFile, RunInput
+from quorate.model.serialization.codec import decode
 
 
 def leg(opened: Output | ArrayOutcome, status: str = "stopped") -> Result:

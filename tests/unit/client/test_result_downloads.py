@@ -18,10 +18,10 @@ from quorate.client.submission.spot_checks import difference_of
 from quorate.crypto.data_sealing import derive_result_key
 from quorate.errors import BadCommitment, InvalidField, NoNetwork
 from quorate.execute.native.program import NO_WHEELS, native_program
-from quorate.model.codec import encode
-from quorate.model.dataset import CHUNK_BYTES
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
-from quorate.model.workspace import RunFile
+from quorate.model.job_parts.dataset import CHUNK_BYTES
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.codec import encode
 
 FILES = {"a": noise(100, "a"), "b": noise(2 * CHUNK_BYTES, "b"), "c": b""}
 LISTED = {path: LargeFile(path, len(content), hashlib.sha256(content).digest()) for path, content in FILES.items()}

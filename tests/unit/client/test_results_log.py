@@ -19,11 +19,11 @@ from quorate.crypto.sealing import public_log_tag, public_result_tag, seal_to
 from quorate.errors import BadCommitment, NotFinished, WrongKey
 from quorate.execute.engine import Execution
 from quorate.model.claim import Vote
-from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.outcome import Delivered, Outcome
-from quorate.model.output import Log, Output
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import Log, Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.privacy.tier import JobKeys, Place
 from quorate.privacy.tiers.sealed import SealedMember, output_info

@@ -16,9 +16,9 @@ from quorate.errors import MissingKey
 from quorate.guest.chunks import ENDS, ChunkEnds
 from quorate.model.claim import Vote
 from quorate.model.outcome import Outcome
-from quorate.model.output import ArrayOutcome, ElementOutcome
-from quorate.model.views import JobView
-from quorate.model.workspace import RunFile
+from quorate.model.responses.views import JobView
+from quorate.model.runs.output import ArrayOutcome, ElementOutcome
+from quorate.model.runs.workspace import RunFile
 
 GOOD = ElementOutcome("success", 0, b"", ())
 BAD = ElementOutcome("nonzero_exit", 1, b"", ())

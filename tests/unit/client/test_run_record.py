@@ -14,7 +14,7 @@ from quorate.client.records.draft_origin import Origin, Unsent
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.errors import UnsentFiles
-from quorate.model.workspace import NO_WORKSPACE
+from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.scripts.request import RunRequest
 
 RATES = "data/rates.csv"

@@ -13,9 +13,9 @@ from quorate.client.results.array_elements import by_path
 from quorate.client.results.large_files import NO_SOURCE, FolderSource, LargeSource, RunFolderSource
 from quorate.client.results.result_files import save_files
 from quorate.errors import BadCommitment, DiskFull, InvalidField, MalformedBytes
-from quorate.model.codec import encode
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
-from quorate.model.workspace import RunFile
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.codec import encode
 
 CONTENT = b"as if it were large"
 LISTING = encode(LargeFiles(files=(LargeFile("out/big.bin", len(CONTENT), hashlib.sha256(CONTENT).digest()),)))

@@ -22,9 +22,9 @@ from quorate.crypto.ownership_proof import OwnershipStatement, verify
 from quorate.crypto.vault import Vault
 from quorate.errors import BadCommitment, BadSeal, BadSignature, InvalidField, NotFinished, WrongKey
 from quorate.files.keys import write_secret
-from quorate.model.codec import decode, encode
 from quorate.model.job import Job
 from quorate.model.outcome import Delivered, Outcome
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, MicroCredits, Millis
 from quorate.privacy.tier import JobKeys, Place, SealedJob
 from quorate.privacy.tiers.sealed import SealedMember
@@ -159,7 +159,7 @@ def shelf() -> Shelf:
 def returned(sealed: SealedJob, desk: BoxedHandler, shelf: Shelf, output: bytes) -> Outcome:
     """Two members' sealed copies of one output."""
     from quorate.execute.engine import Execution
-    from quorate.model.trap import RunStatus
+    from quorate.model.runs.trap import RunStatus
 
     job, execution = decode(sealed.body, Job), Execution(status=RunStatus.SUCCESS, output=output)
     delivered = []

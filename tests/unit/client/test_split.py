@@ -32,9 +32,9 @@ from quorate.errors import (
     WideBottleneck,
 )
 from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays
-from quorate.model.codec import decode
-from quorate.model.model_split import READABLE
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.model_split import READABLE
+from quorate.model.job_parts.mpc_plan import Plan
+from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate

@@ -32,9 +32,9 @@ from quorate.errors import (
     TooLarge,
 )
 from quorate.files.keys import write_secret
-from quorate.model.grant import did_of
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import DAY_MS
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.audit.data_subject_rights import said_deleted_ms, word_of_deletion
 from quorate.texts.signed import CLAUSE_TYPE, sign, signers_of
 

@@ -11,7 +11,7 @@ import pytest
 
 from quorate.crypto.digests import digest, xof
 from quorate.crypto.signing import Identity, RandomBytes
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
 from quorate.model.units import Digest
 
 VECTORS = Path(__file__).parents[2] / "vectors" / "crypto"

@@ -19,7 +19,7 @@ from quorate.crypto import accelerator, commitments, signing
 from quorate.crypto.digests import digest, xof
 from quorate.crypto.ristretto import ORDER, base_times, hash_to_scalar, scalar
 from quorate.errors import BadSignature
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
 
 pytestmark = pytest.mark.slow
 

@@ -11,9 +11,9 @@ from quorate.crypto.digests import digest
 from quorate.crypto.merkle import NODE_DOMAIN
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, InvalidField, MalformedBytes
-from quorate.model.codec import decode, encode
-from quorate.model.identity import Suite
-from quorate.model.signature import BATCH_MAX, Signature, Stamp
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signature import BATCH_MAX, Signature, Stamp
 
 HYBRID = Suite.ED25519_ML_DSA_65
 

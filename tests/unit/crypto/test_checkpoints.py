@@ -13,9 +13,9 @@ from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint, trus
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
-from quorate.model.codec import encode
 from quorate.model.network import Checkpoint
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Millis
 from quorate.model.validators import SeatKeys
 

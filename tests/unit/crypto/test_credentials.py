@@ -15,7 +15,7 @@ from quorate.crypto.did import did_key
 from quorate.crypto.digests import digest
 from quorate.crypto.tls_certificates import Authority, Lifetime, TlsKey, certified_node, check_certificate, node_uri
 from quorate.errors import BadSignature, InvalidField
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
 from quorate.model.units import DAY_MS
 
 NOW_MS = 1_795_000_000_000

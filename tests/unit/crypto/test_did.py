@@ -7,8 +7,8 @@ import pytest
 from quorate.crypto.did import BUNDLE_CODE, DID_CHARS_MAX, PREFIX, _base58, _varint, did_key, parse_did_key
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import BadSignature, MalformedBytes
-from quorate.model.codec import encode
-from quorate.model.identity import KeyBundle, Suite
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.identity import KeyBundle, Suite
 
 EXAMPLE = "did:key:z6MkiTBz1ymuepAQ4HEHYSF1H8quG5GLVVQR3djdX3mDooWp"
 EXAMPLE_KEY = "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from quorate.crypto import digests
 from quorate.crypto.digests import blob_digest, body_digest, digest, digest_of_pairs, hkdf, keyed, value_digest, xof
-from quorate.model.codec import encode
-from quorate.model.identity import Suite
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.identity import Suite
 
 pytestmark = pytest.mark.slow
 

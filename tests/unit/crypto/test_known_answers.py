@@ -15,8 +15,8 @@ from quorate.crypto import batch, commitments, merkle, ownership_proof, sealing,
 from quorate.crypto.did import did_key
 from quorate.crypto.digests import blob_digest, digest, hkdf, keyed, value_digest, xof
 from quorate.crypto.signing import Identity, _statement
-from quorate.model.codec import encode
-from quorate.model.identity import Suite
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.identity import Suite
 
 pytestmark = pytest.mark.slow
 

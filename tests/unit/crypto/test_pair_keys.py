@@ -11,7 +11,7 @@ from tests.support.meshes import NETWORK_ID, identity, node
 from quorate.crypto.pair_keys import PairKeys
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSeal, BadSignature, QuorateError
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
 
 
 def keys(number: int, network: bytes = NETWORK_ID) -> PairKeys:

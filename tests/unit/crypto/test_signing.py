@@ -14,8 +14,8 @@ from quorate.crypto import signing
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, check_bundle, node_id
 from quorate.errors import BadSignature, InvalidField, MalformedBytes
-from quorate.model.codec import Value, decode, encode
-from quorate.model.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBundle, Suite
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBundle, Suite
 from quorate.model.units import KeyBytes
 
 BODY = digest("test body", b"body")

@@ -30,7 +30,7 @@ from quorate.crypto.wrapping import (
     wrap_info,
 )
 from quorate.errors import BadSeal, InvalidField
-from quorate.model.codec import decode
+from quorate.model.serialization.codec import decode
 
 SECRET = bytes(range(64))
 

@@ -13,8 +13,8 @@ from quorate.dashboard.pages.submit import price_headline
 from quorate.dashboard.results import TEXT_BYTES_MAX, end_of, excerpt
 from quorate.dashboard.sign_in import BrowserSession
 from quorate.errors import NotSignedIn
-from quorate.model.monitoring_views import ProviderView
-from quorate.model.views import LedgerView, ValidatorView
+from quorate.model.responses.monitoring_views import ProviderView
+from quorate.model.responses.views import LedgerView, ValidatorView
 
 
 def test_a_code_lasts_a_minute_and_until_the_next_one() -> None:

@@ -24,10 +24,10 @@ from quorate.jobs.admission import require_compatible_options
 from quorate.market.offer_fit import broken_terms, misfit
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import decode, encode
-from quorate.model.dataset import DataUse
 from quorate.model.enclave import MemberEvidence
+from quorate.model.job_parts.dataset import DataUse
 from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer, TierPrice
+from quorate.model.serialization.codec import decode, encode
 from quorate.privacy.enclave_evidence import binding_of, verified
 from quorate.privacy.tiers import tier_called, tier_prices
 from quorate.verify.methods import method_of

@@ -14,7 +14,7 @@ from quorate.execute.arrays import BATCH_BYTES, Arrays
 from quorate.execute.engine import TURN_BYTES, TURN_MS, Batch, Limits, Task
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.job import ELEMENT_FUEL_MIN
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 pytestmark = [

@@ -16,7 +16,7 @@ from quorate.execute.engine import Limits
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.token_bucket import TokenBucket
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.trap import RunStatus, common_failure, is_votable
+from quorate.model.runs.trap import RunStatus, common_failure, is_votable
 from quorate.model.units import MIB
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes, NEEDS_JAIL]

@@ -8,8 +8,8 @@ from quorate.execute.runtimes import chunk_format
 from quorate.execute.runtimes.published import runtime_named
 from quorate.guest import chunks
 from quorate.guest.values import pack
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
 from quorate.products.services.runtime.messages import release_fault
 
 CHUNK = chunks.pack_chunk([b"one", b""], output_bytes=200, fuel=1 << 40, run_ms=5)

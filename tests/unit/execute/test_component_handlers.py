@@ -12,8 +12,8 @@ from quorate.execute.wasm.components.session import ComponentSession
 from quorate.execute.wasm.components.values import Enum, Option, Result, Variant
 from quorate.execute.wasm.wasi.abi import CallRefused
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
 
 NONE, FOLLOW = frozenset[str](), frozenset({"symlink-follow"})
 BOTH, CREATE = frozenset({"read", "write"}), frozenset({"create"})

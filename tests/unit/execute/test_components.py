@@ -21,9 +21,9 @@ from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.streams import GuestStreams
 from quorate.execute.wasm.wasmtime_engine import GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
 from quorate.model.program import FIRST_ENGINE, GIVEN, SECOND_ENGINE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE, RunFile
 
 LIMITS = Limits(engine=SECOND_ENGINE, bills_crashes_by_use=True)
 PRINT_LIST = "(call $print (i32.load (i32.const 4)) (i32.load (i32.const 8)))"

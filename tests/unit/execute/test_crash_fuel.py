@@ -17,10 +17,10 @@ from quorate.execute.engine import COMMAND, CONTRACT, Limits, RunEnd, Task
 from quorate.execute.kinds.contract import empty_world
 from quorate.execute.wasm.wasi.meter import CALL_FUEL
 from quorate.execute.wasm.wasmtime_engine import GuestWorld, WasmtimeEngine, wat_to_wasm
-from quorate.model.codec import encode
-from quorate.model.contract_call import CallArguments
+from quorate.model.contracts.contract_call import CallArguments
 from quorate.model.program import GIVEN
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import encode
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 
 LIMITS = Limits(fuel=10**10, bills_crashes_by_use=True)

@@ -21,8 +21,8 @@ from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.execute.worker import ALARM_GRACE_S
-from quorate.model.dataset import BLOCK_BYTES
-from quorate.model.workspace import NO_WORKSPACE
+from quorate.model.job_parts.dataset import BLOCK_BYTES
+from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.privacy.claims import bucket
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]

@@ -10,8 +10,8 @@ from quorate.errors import InvalidField, WorldError
 from quorate.execute.native.latex_formats import select_texlive
 from quorate.execute.packages import conda, debian, index, pip, source_archives
 from quorate.execute.packages.file_store import PackageFiles
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
-from quorate.model.source_lock import SourceArchive
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.source_lock import SourceArchive
 
 CONTENT = b"!<arch>\nheron"
 FILE = debian.DebianFile("pool/h/heron_1_all.deb", hashlib.sha256(CONTENT).digest(), "ab12", len(CONTENT))

@@ -17,7 +17,7 @@ from quorate.execute.engine import COMMAND, Limits, Task
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.trap import VOTABLE, RunStatus
+from quorate.model.runs.trap import VOTABLE, RunStatus
 
 pytestmark = [
     pytest.mark.slow,

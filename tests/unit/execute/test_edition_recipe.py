@@ -12,10 +12,10 @@ from quorate.execute.native.command import script_command
 from quorate.execute.native.editions import EDITIONS
 from quorate.execute.native.program import NO_PACKAGES, native_program
 from quorate.execute.starter_packing import StarterSources
-from quorate.model.codec import encode
-from quorate.model.large_files import LocalFile
-from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
-from quorate.model.workspace import RunFile, Workspace
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
+from quorate.model.runs.workspace import RunFile, Workspace
+from quorate.model.serialization.codec import encode
 
 COMMANDS = {2: "9e97f09055b18f37"}
 """The digest of the command, by the first edition that has it. Add or change only the row of the open edition."""

@@ -11,7 +11,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import MissingDependency
 from quorate.execute.engine import LIGHT, Task
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 BUILD = EXAMPLES / "guests/build.py"

@@ -8,7 +8,7 @@ from quorate.errors import MalformedModule, TooLarge
 from quorate.execute.engine import Limits, Task
 from quorate.execute.wasm.compile_limits import CONTRACTS, inspect
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.trap import VOTABLE, RunStatus
+from quorate.model.runs.trap import VOTABLE, RunStatus
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow

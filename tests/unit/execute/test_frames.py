@@ -6,7 +6,7 @@ import pytest
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute import frames
 from quorate.execute.engine import Limits
-from quorate.model.workspace import NO_WORKSPACE
+from quorate.model.runs.workspace import NO_WORKSPACE
 
 
 def run_frame(number: int = 3) -> frames.RunTask:

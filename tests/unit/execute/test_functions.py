@@ -28,8 +28,8 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.model.offer import build_engine, prices_of
-from quorate.model.output import ElementOutcome
-from quorate.model.workspace import RunFile, Workspace
+from quorate.model.runs.output import ElementOutcome
+from quorate.model.runs.workspace import RunFile, Workspace
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions, model_named
 from quorate_functions.classify import MODEL
 

@@ -16,7 +16,7 @@ from quorate.execute import worker_jail
 from quorate.execute.engine import Batch, Module, Task
 from quorate.execute.pool import module_loader, placement
 from quorate.execute.wasm.code_cache import ArtefactStore
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 pytestmark = [
     pytest.mark.slow,

@@ -30,7 +30,7 @@ from quorate.errors import (
 from quorate.execute.engine import COMMAND, WASM_PAGE_BYTES, Limits, RunEnd, Task
 from quorate.execute.wasm.link_check import IMPORT_FUEL, LIBRARY_FUEL
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest
 
 Run = Callable[..., RunEnd]

@@ -10,8 +10,8 @@ from quorate.execute.engine import Execution, Limits, Task
 from quorate.execute.machine import qemu
 from quorate.execute.machine.engine import MachineScripts
 from quorate.execute.machine.messages import Ended, Failed, NeedInput, NeedPackage, Note, Order, ResultPiece
-from quorate.model.large_files import LocalFile
-from quorate.model.trap import RunStatus
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.trap import RunStatus
 
 
 @pytest.fixture(autouse=True)

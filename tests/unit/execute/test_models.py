@@ -32,7 +32,7 @@ from quorate.execute.models.workers import ModelWorker
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.warm_workers.engine import WithWarmWorkers
-from quorate.model.tensors import NUMBER_BYTES
+from quorate.model.runs.tensors import NUMBER_BYTES
 from quorate.model.units import MIB
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]

@@ -24,8 +24,8 @@ from quorate.execute.native.editions import EDITIONS
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.native.store import NativeStore
-from quorate.model.dataset import BLOCK_BYTES, DataFile, DataSet
-from quorate.model.workspace import NO_WORKSPACE
+from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet
+from quorate.model.runs.workspace import NO_WORKSPACE
 
 FILES = {"a/first": b"1" * (BLOCK_BYTES + 5), "empty": b"", "last": b"23" * BLOCK_BYTES}
 

@@ -14,7 +14,7 @@ from quorate.execute.engine import Limits
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.observer import FAILURES_MAX, Observer
-from quorate.model.workspace import RunFile
+from quorate.model.runs.workspace import RunFile
 
 IN_Q_OVERFLOW = 0x4000
 COMMAND = JailCommand(

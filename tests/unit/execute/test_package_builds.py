@@ -11,9 +11,9 @@ from quorate.errors import InvalidField, QuorateError
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.package_builds import RESULT, BuildFailed, PackageBuilder, list_recipes
 from quorate.execute.packages.file_store import PackageFiles
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.source_lock import SOURCE_BYTES_MAX, PackageBuild, SourceArchive, SourceLock
-from quorate.model.trap import RunStatus
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.source_lock import SOURCE_BYTES_MAX, PackageBuild, SourceArchive, SourceLock
+from quorate.model.runs.trap import RunStatus
 
 SOURCE = SourceArchive("cran", "fit", "1.0", "", "", hashlib.sha256(b"source").digest(), 6)
 BUILD = PackageBuild(SOURCE, (), (), hashlib.sha256(b"built").digest(), 5)

@@ -11,7 +11,7 @@ from tests.support.loopback_index import built
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.packages import index
 from quorate.execute.packages.file_store import PackageFiles
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.wheel_lock import Wheel
 
 WHEEL, CONTENT = built("one")
 ALTERED = CONTENT[:-1] + b"x"

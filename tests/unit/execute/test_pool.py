@@ -36,7 +36,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import COMPILE_DATA_BYTES, WorkerPool
 from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 NEEDS_JAIL = pytest.mark.skipif(

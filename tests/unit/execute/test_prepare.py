@@ -26,7 +26,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.execute.wasm.link_check import import_name
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 pytestmark = [
     pytest.mark.slow,

@@ -22,9 +22,9 @@ from quorate.execute.wasm.wasi.paths import TRUNCATE
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.execute.worker import SaveSender
 from quorate.model.program import GIVEN
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RESUME_FILE, RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE, RESUME_FILE, RunFile
 
 STDOUT = 1
 COUNTS = b"""

@@ -22,10 +22,10 @@ from quorate.execute.wasm.compile_limits import CONTRACTS, DEFAULT, FIRST
 from quorate.execute.wasm.engine_fingerprint import behaviour_of, read_second_vectors
 from quorate.execute.wasm.link_check import import_name
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
-from quorate.model.codec import encode
-from quorate.model.minimum_protocol import protocol_of
 from quorate.model.program import RUNS_SECOND_ENGINE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import encode
+from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ import pytest
 from quorate.execute.engine import Glimpse, Tail
 from quorate.execute.shared_memory_buffer import SHARED_BUFFER_BYTES, SharedBuffer, new_shared_buffer
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.live_log import TAIL_BYTES
+from quorate.model.runs.live_log import TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 
 

@@ -13,7 +13,7 @@ from quorate.environments.projects.uv_settings import pip_options
 from quorate.errors import WorldError
 from quorate.execute.packages import index, pip_settings
 from quorate.execute.packages.index import read_index_settings
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.wheel_lock import Wheel
 
 pytestmark = pytest.mark.slow
 

@@ -14,9 +14,9 @@ from quorate.execute.slurm import engine
 from quorate.execute.slurm.cluster import Cluster
 from quorate.execute.slurm.commands import Options
 from quorate.execute.slurm.worker import NodeResult
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
 
 pytestmark = pytest.mark.slow
 

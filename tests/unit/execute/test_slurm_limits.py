@@ -16,7 +16,7 @@ from quorate.execute.native.own_tasks import make_processor_task
 from quorate.execute.native.store import NativeStore
 from quorate.execute.slurm import commands, engine, worker
 from quorate.execute.slurm.cluster import Cluster
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 pytestmark = pytest.mark.slow
 

@@ -20,10 +20,10 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.backend import TRACER, VARIABLE
 from quorate.execute.slurm import commands, engine, worker
 from quorate.execute.slurm.cluster import Cluster
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.large_files import LocalFile
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import NO_WORKSPACE, RunFile
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 
 TASK = make_own_task(
     NEWEST_EDITION.entry(), EnvironmentLock(conda=(), wheels=()), (RunFile("a.py", b""),), (), Limits()

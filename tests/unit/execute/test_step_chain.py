@@ -8,8 +8,8 @@ from tests.support.native_steps import SETTINGS, files_of, steps_task, with_reco
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.editions import SECOND_EDITION
 from quorate.execute.native.step_chain import STEP_INTERVAL_MS, StepChain, read_tree
-from quorate.model.run_settings import SEPARATE_STEPS_FILE, FileTime
-from quorate.model.trap import RunStatus
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE, FileTime
+from quorate.model.runs.trap import RunStatus
 
 FOLDER = SETTINGS["folder"]
 FILES = {"a.py": "", "b.py": "", "raw/eggs.txt": "4"}

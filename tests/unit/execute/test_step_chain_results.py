@@ -11,9 +11,9 @@ from quorate.execute.native import step_chain
 from quorate.execute.native.array_elements import PRINTED_FILE, SEED_VARIABLE, named_seed
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import StepChain, list_outputs, read_tree
-from quorate.model.run_settings import SEPARATE_STEPS_FILE
-from quorate.model.step_array import ARRAY_FILE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
+from quorate.model.runs.step_array import ARRAY_FILE
+from quorate.model.runs.trap import RunStatus
 
 FILES = {"a.py": "", "b.py": "", SEPARATE_STEPS_FILE: ""}
 ARRAY = FILES | {ARRAY_FILE: '{"seeds": [1, 2]}'}

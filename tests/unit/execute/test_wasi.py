@@ -13,7 +13,7 @@ from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, SOCKETS, 
 from quorate.execute.wasm.wasi.meter import CALL_FUEL
 from quorate.execute.wasm.wasmtime_engine import GuestWorld, HostFault, WasmtimeEngine, wat_to_wasm
 from quorate.model.program import GIVEN
-from quorate.model.trap import RunStatus, is_votable
+from quorate.model.runs.trap import RunStatus, is_votable
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 

@@ -13,9 +13,9 @@ from quorate.execute.wasm.wasi.descriptors import OPEN_MAX
 from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.meter import FIXED_DATE_NS
 from quorate.execute.wasm.wasi.paths import CREATE, TRUNCATE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import FILES_MAX, PATH_DEPTH_MAX
 from quorate.model.units import MIB
-from quorate.model.workspace import FILES_MAX, PATH_DEPTH_MAX
 
 TIGHT = Limits(memory_bytes=MEMORY_BYTES + MIB, fuel=10**12)
 

@@ -13,7 +13,7 @@ from quorate.execute.wasm.compile_limits import FIRST
 from quorate.execute.wasm.linear_memory import MemoryRefused
 from quorate.execute.wasm.settings import SETTINGS, wasmtime_version
 from quorate.execute.wasm.wasmtime_engine import HostFault, WasmtimeEngine, engine_version, wat_to_wasm
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 BUFFER = '(memory (export "memory") 1) (func (export "alloc") (param i32) (result i32) i32.const 1024)'

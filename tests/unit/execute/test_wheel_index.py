@@ -13,7 +13,7 @@ import pytest
 from tests.support.loopback_index import LoopbackIndex, built, loopback_index
 
 from quorate.execute.packages import index, pip
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.wheel_lock import Wheel
 
 METADATA = "Metadata-Version: 2.1\nName: old\nVersion: 1\nRequires-Dist: pytz (>=2011k)\n"
 WHEEL, CONTENT = built("old", {"old-1.dist-info/METADATA": METADATA}, "cp36-cp36m-manylinux1_x86_64")

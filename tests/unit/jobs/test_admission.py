@@ -13,13 +13,13 @@ from tests.support.values import quorum
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import AboveCap, ContradictoryOptions, InvalidField, PolicyRefused, TooLarge, UserError
 from quorate.jobs.admission import admit, compute_network_id
-from quorate.model.codec import decode, encode
 from quorate.model.demands import Proof
-from quorate.model.identity import Suite
 from quorate.model.job import Job
+from quorate.model.job_parts.resources import asked
 from quorate.model.network import TERM_MS_MAX
 from quorate.model.program import TIER_LIMITS
-from quorate.model.resources import asked
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.identity import Suite
 from quorate.model.units import MIB, Millis
 
 WORLD = World(providers=0)

@@ -14,8 +14,8 @@ from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.receipt import KeptKeys, build_receipt, list_drawn_members
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.statements import list_own_statements
-from quorate.model.codec import decode
 from quorate.model.offer import Offer
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.receipt.verify import check
 

@@ -10,8 +10,8 @@ from quorate.jobs.events import Received
 from quorate.jobs.member import lease
 from quorate.jobs.requester import lifecycle
 from quorate.model.claim import Commit, RoundClose
-from quorate.model.codec import decode
 from quorate.model.effects import Effect, Post
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import Equivocation
 from quorate.model.units import Digest, Millis
 

@@ -15,7 +15,7 @@ from quorate.jobs.requester.timeouts import RUN_GRACE_MS, phase_deadline
 from quorate.market.crash_bills import bills_crashes_by_use, extend_term_ms
 from quorate.market.matching import term_ms
 from quorate.model.assignment import Started
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import DAY_MS, HOUR_MS
 from quorate.node.roles.provider.runs import UseMeter
 

@@ -6,8 +6,8 @@ import pytest
 from tests.support.values import made
 
 from quorate.jobs.decoded_bodies import LARGE_BODIES_MAX, SMALL_BODIES_MAX, SMALL_BYTES_MAX, create_cached_decoder
-from quorate.model.codec import encode
-from quorate.model.signed_statements import Proven
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.signed_statements import Proven
 
 pytestmark = pytest.mark.slow
 

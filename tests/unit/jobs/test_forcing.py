@@ -12,7 +12,7 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.forced_rounds import MARGIN_MS
 from quorate.jobs.member.state import LeaseState, LeaseTick
 from quorate.model.effects import Effect, Post
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.transaction import CloseForced, ForceCommit, ForceReveal, ForceRound
 from quorate.model.units import Millis
 

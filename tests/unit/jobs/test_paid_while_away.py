@@ -15,10 +15,10 @@ from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import CancelAsked, Tick
 from quorate.jobs.requester.timeouts import OPEN_MS, SILENCE_MS
 from quorate.model.claim import Delivery, Opening, RoundClose
-from quorate.model.codec import decode
 from quorate.model.effects import Effect, Send
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Proven
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import Millis, NodeId
 from quorate.receipt.verify import check
 

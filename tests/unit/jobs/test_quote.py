@@ -13,10 +13,10 @@ from quorate.jobs.quote import build_quote
 from quorate.market.matching import match
 from quorate.model.demands import Proof
 from quorate.model.job import Job
-from quorate.model.resources import asked
-from quorate.model.sentence_wording import SHOWN
+from quorate.model.job_parts.resources import asked
+from quorate.model.responses.views import Quote
+from quorate.model.sentences.sentence_wording import SHOWN
 from quorate.model.settlement import Settlement
-from quorate.model.views import Quote
 from quorate.privacy.tiers.sealed import EXECUTORS_SEE
 from quorate.receipt.verify import check
 from quorate.verify.methods import METHODS, method_of

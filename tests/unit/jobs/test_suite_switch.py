@@ -12,10 +12,10 @@ from tests.support.values import NO_DEMANDS, made, quorum
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, _statement
 from quorate.crypto.wrapping import SealKey
-from quorate.model.identity import SIGNATURE_BYTES, KeyBundle, Suite
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt
-from quorate.model.signature import Stamp
+from quorate.model.signing.identity import SIGNATURE_BYTES, KeyBundle, Suite
+from quorate.model.signing.signature import Stamp
 from quorate.model.transaction import DepositStake, PostOffer, Register, TransferCredits
 from quorate.receipt.verify import ReceiptCheck, check
 

@@ -12,7 +12,7 @@ from quorate.enclave.measurement import own_code
 from quorate.jobs.quote import list_tier_prices
 from quorate.model.demands import Proof
 from quorate.model.offer import SIM_ENCLAVE, EnclaveOffer, Offer, TierPrice, prices_of
-from quorate.model.views import TierLine
+from quorate.model.responses.views import TierLine
 from quorate.privacy.tiers import COMPARED, FOOTNOTE, TITLES
 
 NOW_MS, ZERO = 1_800_000_000_000, bytes(32)

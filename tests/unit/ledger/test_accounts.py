@@ -14,9 +14,9 @@ from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import check
 from quorate.ledger.reputation import compute_next_score
 from quorate.ledger.state import RETAIN_MS
-from quorate.model.codec import decode
-from quorate.model.ledger_events import Registered
+from quorate.model.history.ledger_events import Registered
 from quorate.model.network import SCORE_AT_START
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import DepositStake, PostOffer, Register, TransferCredits, WithdrawOffer
 from quorate.model.units import HOUR_MS
 

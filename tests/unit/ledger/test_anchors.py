@@ -9,7 +9,7 @@ from quorate.crypto.digests import digest
 from quorate.ledger.anchors import get_last_anchor
 from quorate.ledger.invariants import check
 from quorate.ledger.rate_limits import FREE_ANCHORS
-from quorate.model.anchor import Anchor
+from quorate.model.history.anchor import Anchor
 from quorate.model.transaction import Register
 from quorate.products.clauses.audit.tiles import new_tree
 

@@ -11,8 +11,8 @@ from tests.support.values import made
 
 from quorate.crypto.digests import value_digest
 from quorate.model.buying import STOPPABLE, Buy
-from quorate.model.codec import encode
 from quorate.model.offer import prices_of
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import PostOffer, WithdrawOffer
 from quorate.model.units import HOUR_MS
 

@@ -14,8 +14,8 @@ from quorate.crypto.threshold_coin import GENERATOR, PROOF_BYTES, Coin, Complain
 from quorate.errors import BadSignature, PeerError
 from quorate.ledger.beacon import COMPLAINT, DealtCoin, Tossed, VotedBlock, allocate_shares
 from quorate.ledger.validator_set import Council, vote_address
-from quorate.model.codec import encode
-from quorate.model.consensus_port_types import Extension
+from quorate.model.nodes.consensus_port_types import Extension
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import DrawShares, ValidatorSeat, ValidatorSet
 

@@ -23,8 +23,8 @@ from quorate.ledger.event_log import event_leaf
 from quorate.ledger.signature_checks import Signers
 from quorate.ledger.transactions import read_transaction
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode, encode
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import PostOffer, Register, TransferCredits
 
 ENTROPY = b"\x0a" * 32

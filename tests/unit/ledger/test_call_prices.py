@@ -14,7 +14,7 @@ from quorate.market.matching import Match, MatchRequest, NoMatch, Scores, match
 from quorate.market.offer_book import Listing
 from quorate.model.offer import Prices, prices_of
 from quorate.model.program import Program
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, Fuel, JobId, Millis
 
 CALLED = made(Program, kind="bytecode", digest=PROGRAM, size_bytes=100, profile="contract", entry="run")

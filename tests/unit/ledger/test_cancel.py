@@ -7,9 +7,9 @@ from tests.support.ledger_world import BALANCE, BOND, Claim, Deal, World
 
 from quorate.ledger.blocks import Overdue, Reply
 from quorate.ledger.invariants import check
-from quorate.model.codec import decode
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.offer import prices_of
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import CloseForced, Expire
 

@@ -16,9 +16,9 @@ from quorate.ledger.obligations import list_obligations
 from quorate.market.channel import ChannelState, check_voucher, refusal_of_payee
 from quorate.market.channel_dues import check_channel
 from quorate.market.pricing import spend_at_most
-from quorate.model.channel import Voucher
-from quorate.model.codec import decode
-from quorate.model.node_departure import AskObligations
+from quorate.model.networks.node_departure import AskObligations
+from quorate.model.payments.channel import Voucher
+from quorate.model.serialization.codec import decode
 
 
 def test_a_draw_pays_the_difference_and_the_payee_ends_the_channel_at_once() -> None:

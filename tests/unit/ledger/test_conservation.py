@@ -25,10 +25,10 @@ from quorate.ledger.contract_panels import is_redraw_due
 from quorate.ledger.invariants import check, held_micro
 from quorate.ledger.jury import preview_dispute
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
 from quorate.model.dispute import Case
 from quorate.model.offer import prices_of
+from quorate.model.serialization.codec import Value, decode
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import (
     CloseForced,

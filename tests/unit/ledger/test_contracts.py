@@ -13,8 +13,8 @@ from quorate.crypto.digests import value_digest
 from quorate.language.host import DEPOSIT_ID
 from quorate.ledger.contracts import get_contract_head
 from quorate.ledger.invariants import check
-from quorate.model.codec import decode
-from quorate.model.ledger_events import Deployed
+from quorate.model.history.ledger_events import Deployed
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import CloseForced
 from quorate.model.units import Digest

@@ -16,7 +16,7 @@ from quorate.ledger.invariants import check
 from quorate.ledger.rate_limits import RESULT_PARTS, WAIVED_KIB, consume_quota
 from quorate.ledger.snapshot import pack_snapshot, unpack_snapshot
 from quorate.ledger.stakes import start_unbonding
-from quorate.model.money import WHY
+from quorate.model.payments.money import WHY
 from quorate.model.transaction import RESULT_PART_BYTES, CloseForced, Equivocation, PostResultPart, Remove
 from quorate.model.units import KIB, MIB, NodeId
 

@@ -19,8 +19,8 @@ from quorate.ledger.event_log import event_leaf
 from quorate.ledger.invariants import check
 from quorate.ledger.signature_checks import Signers
 from quorate.model.agreement import Agreement, EscrowOpened
-from quorate.model.codec import Value, decode, encode
-from quorate.model.ledger_events import PanelDrawn
+from quorate.model.history.ledger_events import PanelDrawn
+from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.transaction import Cancel, CloseForced, Expire, ForceRound, OpenEscrow, Settle, TransferCredits
 from quorate.model.units import HOUR_MS, Digest
 

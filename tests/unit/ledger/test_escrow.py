@@ -13,8 +13,8 @@ from quorate.ledger.invariants import check
 from quorate.ledger.state import RETAIN_MS
 from quorate.market.pricing import escrow_micro
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode
 from quorate.model.demands import OWN_SEQUENCER, Proof
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import DepositStake, Equivocation
 from quorate.model.units import HOUR_MS
 

@@ -12,9 +12,9 @@ from quorate.ledger.invariants import check
 from quorate.ledger.rate_limits import REFUSALS
 from quorate.market.pricing import term_ms_least
 from quorate.model.assignment import Assignment
-from quorate.model.codec import decode
 from quorate.model.demands import Proof
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import CloseForced
 

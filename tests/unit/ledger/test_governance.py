@@ -13,11 +13,11 @@ from quorate.crypto.signing import Identity
 from quorate.ledger import governance, registry, upgrades
 from quorate.ledger.invariants import check
 from quorate.model import protocols
-from quorate.model.codec import Value
-from quorate.model.governance import PROPOSAL_MS, TREASURY, InvitationTerms, NameDesk, TreasuryPayment
+from quorate.model.networks.governance import PROPOSAL_MS, TREASURY, InvitationTerms, NameDesk, TreasuryPayment
+from quorate.model.networks.upgrade import Upgrade
+from quorate.model.serialization.codec import Value
 from quorate.model.transaction import Register, TransferCredits
 from quorate.model.units import DAY_MS, HOUR_MS
-from quorate.model.upgrade import Upgrade
 
 
 def proposed(world: World, first: Identity, *others: Identity, **motion: Any) -> int:

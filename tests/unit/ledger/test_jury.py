@@ -22,10 +22,10 @@ from quorate.market.juries import without_wishes
 from quorate.market.pricing import escrow_micro
 from quorate.model.agreement import EscrowOpened
 from quorate.model.buying import Buy
-from quorate.model.codec import decode, encode
 from quorate.model.dispute import Refuted
+from quorate.model.job_parts.resources import PLAIN
 from quorate.model.program import Program
-from quorate.model.resources import PLAIN
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.model.transaction import Equivocation, Expire, WithdrawOffer
 from quorate.model.units import HOUR_MS, NodeId

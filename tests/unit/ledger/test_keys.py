@@ -17,9 +17,16 @@ from quorate.ledger.invariants import check
 from quorate.ledger.services import build_service_event
 from quorate.ledger.state import RETAIN_MS, with_account
 from quorate.messaging.signed_transactions import nameless_account, signed_order
-from quorate.model.codec import encode
-from quorate.model.key_recovery import REPLACEMENTS_MAX, HeldShare, HoldShares, NameRecovery, RecoveryPlan, ReplaceKeys
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import TransferCredits
+from quorate.model.users.key_recovery import (
+    REPLACEMENTS_MAX,
+    HeldShare,
+    HoldShares,
+    NameRecovery,
+    RecoveryPlan,
+    ReplaceKeys,
+)
 from quorate.products.services.rules.owner_signatures import is_owners_permit, permit_for
 
 FIRST, SECOND, THIEFS = seeded("first recovery key"), seeded("second recovery key"), seeded("recovery key of a thief")

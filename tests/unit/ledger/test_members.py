@@ -16,8 +16,8 @@ from quorate.ledger.invariants import check
 from quorate.ledger.signature_checks import Signers
 from quorate.ledger.stakes import stake_due_ms
 from quorate.ledger.state import RETAIN_MS
-from quorate.model.codec import decode
 from quorate.model.network_membership import UNINVITED, Joined
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import Equivocation, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, NodeId
 

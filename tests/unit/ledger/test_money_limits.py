@@ -19,8 +19,8 @@ from tests.support.values import made
 from quorate.ledger.notes import NOTE_FEE_MICRO
 from quorate.ledger.state import with_account
 from quorate.market.pricing import escrow_micro, spend_at_most, storage_price
-from quorate.model.codec import Value, encode
-from quorate.model.governance import TreasuryPayment
+from quorate.model.networks.governance import TreasuryPayment
+from quorate.model.serialization.codec import Value, encode
 from quorate.model.transaction import DepositStake, PostOffer, TransferCredits
 
 AMOUNT = 1_000

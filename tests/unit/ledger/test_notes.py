@@ -20,10 +20,10 @@ from quorate.ledger.rate_limits import FALSE_NOTES, MOVES
 from quorate.ledger.state import RETAIN_MS, credit_account, with_account
 from quorate.ledger.status_codes import Status
 from quorate.messaging.signed_transactions import nameless_account
-from quorate.model.codec import decode
-from quorate.model.key_recovery import NameRecovery
-from quorate.model.note import NOTE_FEE_MICRO, NoteAdded, NoteKind, NoteSpent
+from quorate.model.payments.note import NOTE_FEE_MICRO, NoteAdded, NoteKind, NoteSpent
+from quorate.model.serialization.codec import decode
 from quorate.model.units import DAY_MS, HOUR_MS
+from quorate.model.users.key_recovery import NameRecovery
 
 
 def test_a_note_moves_the_root_and_is_spent_once() -> None:

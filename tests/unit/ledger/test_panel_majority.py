@@ -12,9 +12,9 @@ from tests.support.values import TRUST, made
 
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.ledger.contract_panels import describe_panel
-from quorate.model.codec import decode
-from quorate.model.ledger_events import PanelDrawn
+from quorate.model.history.ledger_events import PanelDrawn
 from quorate.model.offer import Prices
+from quorate.model.serialization.codec import decode
 from quorate.model.units import AMOUNT_MAX, Digest, NodeId
 
 FREE = made(Prices)

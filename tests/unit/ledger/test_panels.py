@@ -16,13 +16,13 @@ from quorate.ledger import contract_panels
 from quorate.ledger.contract_panels import PANEL_MS, describe_panel, is_absent
 from quorate.ledger.state import with_account
 from quorate.model.agreement import EscrowOpened, Roster, RosterEntry
-from quorate.model.codec import decode
-from quorate.model.contract import ID_BYTES
+from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.demands import Proof
-from quorate.model.ledger_events import PanelDrawn, WindowsOpened
+from quorate.model.history.ledger_events import PanelDrawn, WindowsOpened
+from quorate.model.job_parts.resources import PLAIN
 from quorate.model.offer import prices_of
 from quorate.model.program import Program
-from quorate.model.resources import PLAIN
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import CallRoll, Expire, Present, Settle
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
 

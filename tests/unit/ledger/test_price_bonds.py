@@ -13,9 +13,9 @@ from quorate.ledger.stakes import start_unbonding
 from quorate.ledger.state import RETAIN_MS, Surety, with_account
 from quorate.market.bonds import BOND_PER_PAY
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode
 from quorate.model.dispute import Refuted
 from quorate.model.offer import prices_of
+from quorate.model.serialization.codec import decode
 
 STAKE = 20_000
 PAY = 300

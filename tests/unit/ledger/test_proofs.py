@@ -14,9 +14,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.ledger.invariants import list_violations
 from quorate.ledger.rate_limits import ACCUSATIONS, consume_quota
 from quorate.model.claim import Commit
-from quorate.model.codec import decode
-from quorate.model.signed_statements import Signed
-from quorate.model.stark import CYCLES_MAX
+from quorate.model.contracts.stark import CYCLES_MAX
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import CloseForced, Settle
 from quorate.model.units import NodeId
 from quorate.verify.claims import commit_digest

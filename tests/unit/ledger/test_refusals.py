@@ -22,8 +22,8 @@ from quorate.ledger.rate_limits import (
     consume_quota,
     is_quota_exhausted,
 )
-from quorate.model.codec import encode
-from quorate.model.contract import FunctionSignature
+from quorate.model.contracts.contract import FunctionSignature
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import PostOffer, Register, TransferCredits, WithdrawOffer
 from quorate.model.units import HOUR_MS, Digest, Millis
 

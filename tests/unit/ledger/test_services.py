@@ -18,9 +18,9 @@ from quorate.ledger import invariants, service_hosts
 from quorate.ledger.obligations import list_obligations
 from quorate.ledger.services import build_service_event, find_services
 from quorate.ledger.state import with_account
-from quorate.model.codec import encode
-from quorate.model.node_departure import AskObligations
-from quorate.model.service import AskServices
+from quorate.model.networks.node_departure import AskObligations
+from quorate.model.serialization.codec import encode
+from quorate.model.services.service import AskServices
 from quorate.model.transaction import Register, TransferCredits, WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS, MIB
 

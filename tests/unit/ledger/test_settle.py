@@ -11,8 +11,8 @@ from quorate.ledger.blocks import Reply
 from quorate.ledger.invariants import check
 from quorate.ledger.payouts import Due, compute_payments
 from quorate.model.claim import Commit
-from quorate.model.codec import decode
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import CloseForced, Settle
 from quorate.model.units import NodeId

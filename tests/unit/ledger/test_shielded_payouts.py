@@ -19,12 +19,12 @@ from quorate.ledger.notes import get_newest_event
 from quorate.ledger.snapshot import pack_snapshot
 from quorate.ledger.state import credit_account
 from quorate.ledger.status_codes import Status
-from quorate.model.codec import type_tag_in
-from quorate.model.note import NOTE_FEE_MICRO, ShieldPayouts
+from quorate.model.networks.upgrade import Upgrade
 from quorate.model.offer import prices_of
+from quorate.model.payments.note import NOTE_FEE_MICRO, ShieldPayouts
+from quorate.model.serialization.codec import type_tag_in
 from quorate.model.transaction import DepositStake, TransferCredits
 from quorate.model.units import HOUR_MS
-from quorate.model.upgrade import Upgrade
 from quorate.verify.stark import notes
 from quorate.verify.stark.system import shipped
 

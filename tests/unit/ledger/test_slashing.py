@@ -10,9 +10,9 @@ from tests.support.ledger_world import BALANCE, BOND, Claim, Deal, World
 from quorate.ledger.invariants import check
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Commit
-from quorate.model.codec import decode
-from quorate.model.ledger_events import Slashed
-from quorate.model.signed_statements import Signed
+from quorate.model.history.ledger_events import Slashed
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Equivocation
 
 

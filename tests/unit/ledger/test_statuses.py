@@ -35,19 +35,20 @@ from quorate.ledger.rate_limits import REGISTRATIONS, consume_quota
 from quorate.ledger.state import Surety, with_account, with_escrow, withdraw_offers
 from quorate.ledger.status_codes import NOT_YET, PRECEDENCE, Status
 from quorate.model.agreement import LedgerTrust
-from quorate.model.anchor import LOGS_MAX, Anchor
 from quorate.model.assignment import Assignment
-from quorate.model.channel import CHANNELS_MAX
 from quorate.model.claim import RoundAbort
-from quorate.model.codec import Value, decode
 from quorate.model.demands import Proof
-from quorate.model.identity import KeyBundle, Suite
+from quorate.model.history.anchor import LOGS_MAX, Anchor
 from quorate.model.network import TERM_MS_MAX
 from quorate.model.network_membership import UNINVITED
+from quorate.model.networks.upgrade import Upgrade
+from quorate.model.payments.channel import CHANNELS_MAX
 from quorate.model.protocols import NEWEST
-from quorate.model.run_use import ReportUse, RunUse
-from quorate.model.service import SERVICES_MAX
-from quorate.model.signed_statements import Signed
+from quorate.model.runs.run_use import ReportUse, RunUse
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.services.service import SERVICES_MAX
+from quorate.model.signing.identity import KeyBundle, Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import (
     CloseForced,
     DepositStake,
@@ -59,7 +60,6 @@ from quorate.model.transaction import (
     WithdrawOffer,
 )
 from quorate.model.units import Digest
-from quorate.model.upgrade import Upgrade
 from quorate.model.validators import SeatKeys, TakeSeat
 
 Case = Callable[[], tuple[World, Identity, Value]]

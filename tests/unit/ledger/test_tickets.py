@@ -12,7 +12,7 @@ from tests.support.ledger_world import BALANCE, World
 from quorate.ledger.accounts import get_holdings
 from quorate.ledger.invariants import check
 from quorate.ledger.state import RETAIN_MS
-from quorate.model.ticket import EPOCH_MS
+from quorate.model.payments.ticket import EPOCH_MS
 
 pytestmark = pytest.mark.slow
 

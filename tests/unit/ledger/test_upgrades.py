@@ -22,13 +22,13 @@ from quorate.ledger.snapshot import pack_snapshot
 from quorate.ledger.state import State
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import body_of
-from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.contract import GenesisContract
-from quorate.model.identity import Suite
+from quorate.model.contracts.contract import GenesisContract
+from quorate.model.networks.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
 from quorate.model.protocols import NEWEST, RULES, Rules
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import PostOffer, Register, TransferCredits
-from quorate.model.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
 
 
 def offering(world: World, protocol: int) -> str:

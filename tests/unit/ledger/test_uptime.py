@@ -9,9 +9,9 @@ from tests.support.ledger_world import BOND, Notes, World
 from quorate.ledger.accounts import get_holdings
 from quorate.ledger.invariants import check
 from quorate.ledger.state import with_account
-from quorate.model.codec import Value
-from quorate.model.money import Uptime
 from quorate.model.network_membership import UNINVITED
+from quorate.model.payments.money import Uptime
+from quorate.model.serialization.codec import Value
 from quorate.model.transaction import PostOffer, Remove, TakeStake, WithdrawOffer
 from quorate.model.units import HOUR_MS
 

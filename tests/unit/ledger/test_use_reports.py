@@ -10,8 +10,8 @@ from tests.unit.ledger.test_cancel import close, ended
 from quorate.ledger import use_reports
 from quorate.market.unfinished_runs import within_others
 from quorate.model.agreement import EscrowOpened
-from quorate.model.codec import decode, encode
-from quorate.model.run_use import ReportUse, RunUse
+from quorate.model.runs.run_use import ReportUse, RunUse
+from quorate.model.serialization.codec import decode, encode
 
 A_MINUTE = replace(LIMITS, fuel=10**11, run_ms=60_000)
 

@@ -21,10 +21,10 @@ from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import with_account
 from quorate.ledger.transactions import read_transaction
 from quorate.ledger.validator_changes import review_validators, slash_offenders
-from quorate.model.codec import Value, encode, type_tag
-from quorate.model.consensus_port_types import Voter
-from quorate.model.identity import Suite
-from quorate.model.signed_statements import Signed
+from quorate.model.nodes.consensus_port_types import Voter
+from quorate.model.serialization.codec import Value, encode, type_tag
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import DepositStake, Register, Remove, TakeStake, TransferCredits
 from quorate.model.units import DAY_MS
 from quorate.model.validators import Endorse, Endorsement, SeatKeys, TakeSeat

@@ -9,9 +9,9 @@ from tests.support.value_types import samples
 
 from quorate.crypto.digests import value_digest
 from quorate.market.offer_book import HELD_PER_PROVIDER_MAX, Book, Listing
-from quorate.model.codec import encode
 from quorate.model.offer import Offer
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, Millis, NodeId
 
 OFFER = samples(Offer)["least"]

@@ -13,7 +13,7 @@ from quorate.execute.contract_wasm.declaration import contract_of
 from quorate.language.assembler import assemble
 from quorate.language.declaration import contract_of as bytecode_contract_of
 from quorate.market.offer_fit import unfit_for
-from quorate.model.contract import Contract
+from quorate.model.contracts.contract import Contract
 from quorate.model.offer import DEVICE_CLASSES, TIER_CLASSES, Offer, tiers_of
 from quorate.model.units import MIB
 

@@ -12,7 +12,7 @@ from tests.unit.market.test_matching import found, listing, node, refused, reque
 
 from quorate.market import offer_search
 from quorate.market.offer_search import Ring, Wanted
-from quorate.model.discovery import WANTED
+from quorate.model.market.discovery import WANTED
 from quorate.model.units import NodeId
 
 

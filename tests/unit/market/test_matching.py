@@ -31,12 +31,12 @@ from quorate.market.offer_book import Listing
 from quorate.market.offer_fit import RULES
 from quorate.market.pricing import escrow_micro, spend_at_most, term_ms_least
 from quorate.model.demands import Proof
-from quorate.model.discovery import WANTED
-from quorate.model.identity import Suite
 from quorate.model.job import Job
+from quorate.model.job_parts.resources import asked
+from quorate.model.market.discovery import WANTED
 from quorate.model.offer import prices_of
-from quorate.model.resources import asked
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import ROUNDS_MAX, Digest, JobId, Millis, NodeId
 from quorate.verify.methods import method_of
 

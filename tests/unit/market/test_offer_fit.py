@@ -11,8 +11,8 @@ from tests.support.ledger_world import LIMITS, World
 from quorate.errors import PolicyRefused
 from quorate.market.offer_fit import misfit
 from quorate.model.job import Job
+from quorate.model.job_parts.resources import asked
 from quorate.model.offer import Offer, TierPrice
-from quorate.model.resources import asked
 
 WORLD = World(providers=0)
 OFFER = WORLD.offer(WORLD.node, capabilities=("wasm:pure", "tier:light"), region="north")

@@ -15,8 +15,8 @@ from quorate.market.load_balancing import spread
 from quorate.market.offer_book import Listing
 from quorate.model.buying import Buy
 from quorate.model.offer import prices_of
+from quorate.model.responses.views import Quote
 from quorate.model.units import NodeId
-from quorate.model.views import Quote
 
 SCORE = 5_000
 BUDGET = 10**9

@@ -11,7 +11,7 @@ from quorate.market.pricing import Usage, attempt_pay, billed_fuel, member_pay, 
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.demands import Proof
 from quorate.model.offer import prices_of
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.privacy.claims import claim
 from quorate.verify.methods import method_of
 

@@ -17,9 +17,9 @@ from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
 from quorate.messaging.evidence_verifier import Directory
 from quorate.messaging.registry import PLAIN
 from quorate.model.assignment import Ack, Started
-from quorate.model.codec import Value, decode, encode
-from quorate.model.identity import Suite
-from quorate.model.signed_statements import Envelope, Hello, Plain
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signed_statements import Envelope, Hello, Plain
 from quorate.model.transaction import CloseForced, Register
 from quorate.model.units import Digest, NodeId
 

@@ -13,7 +13,6 @@ from tests.support.ledger_world import LIMITS, TIMEOUTS, World
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.engine import Execution
 from quorate.execute.kind import guest_of
-from quorate.model.codec import decode, encode
 from quorate.model.job import (
     ARRAY_FUEL_MAX,
     ARRAY_LOG_BYTES_MAX,
@@ -22,8 +21,9 @@ from quorate.model.job import (
     ELEMENTS_MAX,
     JobCore,
 )
-from quorate.model.output import ArrayInput, ArrayLog, ArrayOutcome, ElementOutcome, Output
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import ArrayInput, ArrayLog, ArrayOutcome, ElementOutcome, Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import AMOUNT_MAX, LOG_BYTES_MAX, MIB
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
 

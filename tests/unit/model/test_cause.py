@@ -12,7 +12,7 @@ from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.job import JobCore
-from quorate.model.job_labels import UNLABELLED, Cause, JobLabels
+from quorate.model.job_parts.job_labels import UNLABELLED, Cause, JobLabels
 from quorate.products.anonymity.client.anonymous import require_nameless
 
 CAUSE = Cause("flood@1", bytes(32), 2, 3, "7c1e" * 16, 1, "loss", (), "togo@4", "stays\nin TG")

@@ -21,13 +21,13 @@ from tests.support.value_types import every_type, samples, value_types
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.model.agreement import EscrowOpened, Roster
-from quorate.model.cbor_layout import later_fields
-from quorate.model.codec import DEPTH_MAX, ITEMS_MAX, Value, decode, encode, type_tag, type_tag_in
-from quorate.model.identity import KeyBundle
 from quorate.model.job import JobCore, JobLimits
 from quorate.model.network import Genesis
-from quorate.model.output import Output
 from quorate.model.protocols import NEWEST, OLDEST
+from quorate.model.runs.output import Output
+from quorate.model.serialization.cbor_layout import later_fields
+from quorate.model.serialization.codec import DEPTH_MAX, ITEMS_MAX, Value, decode, encode, type_tag, type_tag_in
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.submission import JobIds, Submission
 from quorate.model.units import AMOUNT_MAX, MIB, Word
 

@@ -14,9 +14,9 @@ from tests.support.byte_surgery import Anatomy, canonical, head
 from tests.support.value_types import every_type, samples, value_types
 
 from quorate.errors import InvalidField, MalformedBytes
-from quorate.model.codec import DEPTH_MAX, VERSION, Part, Value, decode, encode, judged, type_tag
-from quorate.model.decoding import OTHERWISE, map_reader
-from quorate.model.identity import Suite
+from quorate.model.serialization.codec import DEPTH_MAX, VERSION, Part, Value, decode, encode, judged, type_tag
+from quorate.model.serialization.decoding import OTHERWISE, map_reader
+from quorate.model.signing.identity import Suite
 from quorate.model.units import Bytes32, Word
 
 pytestmark = pytest.mark.slow

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.model.codec import Part, Value, encode
-from quorate.model.encoding import map_encoder
+from quorate.model.serialization.codec import Part, Value, encode
+from quorate.model.serialization.encoding import map_encoder
 
 pytestmark = pytest.mark.slow
 

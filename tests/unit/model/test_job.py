@@ -15,11 +15,11 @@ from tests.support.value_types import samples
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes
 from quorate.execute.kind import ProgramKind
 from quorate.execute.kinds import KINDS
-from quorate.model.codec import Value, decode, encode
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.job import DEFAULT_LIMITS, Job, JobCore, JobLimits
+from quorate.model.job_parts.resources import GPU_UNITS_MAX, PLAIN, RANGES, Resources, asked
 from quorate.model.program import TIER_LIMITS, Program
-from quorate.model.resources import GPU_UNITS_MAX, PLAIN, RANGES, Resources, asked
+from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.units import AMOUNT_MAX, COHORT_MAX, MIB
 
 PUBLIC, PRIVATE = samples(JobCore)["least"], samples(JobCore)["full"]

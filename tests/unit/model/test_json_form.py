@@ -10,10 +10,10 @@ from tests.support.repository import ROOT
 from tests.support.value_types import value_types
 
 from quorate.errors import MalformedBytes
-from quorate.model.codec import ITEMS_MAX, decode, encode, type_tag
-from quorate.model.json_form import from_json, to_json
+from quorate.model.responses.views import HeldData, NetworkView, Ready
+from quorate.model.serialization.codec import ITEMS_MAX, decode, encode, type_tag
+from quorate.model.serialization.json_form import from_json, to_json
 from quorate.model.submission import Await
-from quorate.model.views import HeldData, NetworkView, Ready
 
 pytestmark = pytest.mark.slow
 

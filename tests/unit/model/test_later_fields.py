@@ -9,10 +9,10 @@ import cbor2
 import pytest
 
 from quorate.errors import MalformedBytes
-from quorate.model.codec import VERSION, Part, Value, decode, encode, judged, reading_as
-from quorate.model.decoding import map_reader
-from quorate.model.minimum_protocol import protocol_of
 from quorate.model.protocols import Since
+from quorate.model.serialization.codec import VERSION, Part, Value, decode, encode, judged, reading_as
+from quorate.model.serialization.decoding import map_reader
+from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.units import Small
 
 

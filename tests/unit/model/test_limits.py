@@ -9,7 +9,7 @@ from typing import Annotated, Any, get_args, get_origin, get_type_hints
 import pytest
 from tests.support.value_types import is_of_today, value_types
 
-from quorate.model.codec import Part
+from quorate.model.serialization.codec import Part
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from tests.support.value_types import samples
 
 from quorate.errors import InvalidField
 from quorate.model.job import JobCore
-from quorate.model.media_types import is_of_media, require_media
+from quorate.model.job_parts.media_types import is_of_media, require_media
 
 pytestmark = pytest.mark.slow
 

@@ -10,9 +10,9 @@ from tests.support.values import TRUST, quorum, rerun
 
 from quorate.errors import InvalidField, MalformedBytes, OtherVersion
 from quorate.ledger.genesis import genesis_state
-from quorate.model.codec import encode
 from quorate.model.network import read_genesis
 from quorate.model.protocols import NEWEST
+from quorate.model.serialization.codec import encode
 from quorate.verify.methods import method_of
 
 GENESIS = World(providers=1).genesis

@@ -18,7 +18,7 @@ from tests.support.value_types import value_types
 from quorate.api.description import whole_description
 from quorate.api.graphql.schema import schema_text
 from quorate.api.openapi import document
-from quorate.model.codec import Value
+from quorate.model.serialization.codec import Value
 
 pytestmark = pytest.mark.slow
 

@@ -1,6 +1,6 @@
 """Rule R5: which outcomes may agree. The words are signed, so they are pinned here one by one."""
 
-from quorate.model.trap import FAILURES, VOTABLE, RunStatus, is_votable
+from quorate.model.runs.trap import FAILURES, VOTABLE, RunStatus, is_votable
 
 
 def test_every_status_is_votable_or_a_failure_and_none_is_both():

@@ -20,8 +20,8 @@ from tests.support.value_types import from_json, samples, to_json, value_types
 
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import MalformedBytes
-from quorate.model.cbor_layout import later_fields
-from quorate.model.codec import VERSION, Value, decode, encode, type_tag
+from quorate.model.serialization.cbor_layout import later_fields
+from quorate.model.serialization.codec import VERSION, Value, decode, encode, type_tag
 
 pytestmark = pytest.mark.slow
 

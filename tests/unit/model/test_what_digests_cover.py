@@ -20,10 +20,10 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.identity import Suite
 from quorate.model.job import Job, JobCore
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest
 from quorate.verify.claims import commit_digest
 

@@ -19,8 +19,8 @@ from tests.support.repository import ROOT, SOURCE
 from tests.support.share_liars import LIARS, Messages, adding, moved, once
 from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
 
-from quorate.model.mpc_plan import Plan
-from quorate.model.mpc_session import PLACES
+from quorate.model.job_parts.mpc_plan import Plan
+from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc import cheat_detection, dealer, field, local_parties, party, rounds
 from quorate.mpc.faults import Abort, NoHonestPair
 from quorate.mpc.field import Residues

@@ -10,7 +10,7 @@ from tests.support.long_mode import sample
 from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
 
 from quorate.errors import CouldOverflow, InvalidField
-from quorate.model.mpc_plan import OPERATIONS, Plan, PlanInput
+from quorate.model.job_parts.mpc_plan import OPERATIONS, Plan, PlanInput
 from quorate.mpc import party
 from quorate.mpc.dealer import deal
 from quorate.mpc.plans.checker import check

@@ -10,7 +10,7 @@ pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from tests.support.sessions import PRODUCT, X, Y, plan_of
 
-from quorate.model.mpc_session import PLACES
+from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc.dealer import deal, join
 from quorate.mpc.faults import NoHonestPair
 from quorate.mpc.frames import Trio

@@ -27,7 +27,7 @@ from quorate.crypto.signing import Identity
 from quorate.errors import AlreadyJoined, BadBackup, InvalidField, NoNetwork, OtherVersion, PolicyRefused
 from quorate.files.keys import read_secret, write_secret
 from quorate.home.config import NodeConfig, load_config, load_genesis
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.node.deployment import backup
 from quorate.node.deployment.backup import STORE, write_backup
 from quorate.node.deployment.configs import save_config

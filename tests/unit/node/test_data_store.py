@@ -14,7 +14,7 @@ from tests.support.memory_store import MemoryStore
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.errors import DiskFull, QuotaReached
-from quorate.model.dataset import CHUNK_BYTES, DataUse, stored_bytes
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DataUse, stored_bytes
 from quorate.model.units import DAY_MS, Digest
 from quorate.node import data_set_store
 from quorate.node.data_set_store import DataStore, KeepTerms

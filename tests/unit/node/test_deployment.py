@@ -12,7 +12,7 @@ from tests.support.sites import unused_address
 from quorate.cli.main import main
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, PortTaken
 from quorate.home.config import load_config
-from quorate.model.addresses import parse_endpoint
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.deployment.configs import AS_BEFORE, configure
 from quorate.node.deployment.external_services import Extras
 from quorate.node.deployment.new_network import Founding, create, found

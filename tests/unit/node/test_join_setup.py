@@ -26,10 +26,10 @@ from quorate.cli.main import main
 from quorate.execute.runtimes.published import runtime_named
 from quorate.home.config import NodeConfig
 from quorate.home.paths import default_home_path
-from quorate.model.addresses import parse_endpoint
-from quorate.model.admission_views import MemberState, MemberView
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.program import Program
-from quorate.model.voting_capacity import assess_voting
+from quorate.model.responses.admission_views import MemberState, MemberView
+from quorate.model.responses.voting_capacity import assess_voting
 from quorate.node import chosen_address
 from quorate.node.chosen_address import choose_address, choose_first_address
 from quorate.node.deployment import control, saved_environment

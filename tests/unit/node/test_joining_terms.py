@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import InvalidField
-from quorate.model.admission import DeskTerms
-from quorate.model.codec import encode
+from quorate.model.networks.admission import DeskTerms
 from quorate.model.protocols import NEWEST
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Millis
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through

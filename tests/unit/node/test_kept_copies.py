@@ -11,9 +11,9 @@ from quorate.crypto.copy_sealing import CopyKey
 from quorate.crypto.signing import Identity, Suite
 from quorate.errors import BadSeal
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import encode
-from quorate.model.job_copies import AskJobCopy, KeepJobCopy
-from quorate.model.ledger_copies import NO_ID, CopyPiece, KeepCopy
+from quorate.model.nodes.job_copies import AskJobCopy, KeepJobCopy
+from quorate.model.nodes.ledger_copies import NO_ID, CopyPiece, KeepCopy
+from quorate.model.serialization.codec import encode
 from quorate.node.ledger_copies import format as copy_format
 from quorate.node.ledger_copies import journal, keeper
 from quorate.node.ledger_copies.format import PIECE, Mark, Origin, Stream, load_head

@@ -15,9 +15,9 @@ from quorate.errors import BadSignature, WorldError
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.messaging.evidence_verifier import Directory
-from quorate.model.identity import Suite
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.identity import Suite
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import AskStanding
 from quorate.node.node import Node
 from quorate.ports import Row

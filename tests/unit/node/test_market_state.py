@@ -14,8 +14,8 @@ from quorate.crypto.signing import Identity
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.matching import Match, match
 from quorate.model.agreement import Roster
-from quorate.model.codec import encode
-from quorate.model.identity import Suite
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.identity import Suite
 from quorate.model.transaction import Standing, StandingEntry
 from quorate.model.units import Millis, NodeId
 from quorate.node.roles.requester.buying.market_state import MarketState

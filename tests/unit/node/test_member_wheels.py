@@ -6,8 +6,8 @@ from unittest.mock import MagicMock, patch
 
 import pytest
 
-from quorate.model.codec import encode
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.serialization.codec import encode
 from quorate.node.organisation_caps import PREPARING
 from quorate.node.roles.provider import wheels
 

@@ -11,7 +11,7 @@ from quorate.errors import QuotaReached
 from quorate.execute.engine import Execution, Glimpse, Limits, Task
 from quorate.execute.resident_memory import Resident
 from quorate.model.program import NATIVE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB, Digest
 from quorate.node.roles.provider import memory_gate
 from quorate.node.roles.provider.memory_gate import MemoryGate

@@ -16,8 +16,8 @@ from quorate.ledger.signature_checks import Signers
 from quorate.messaging.batch_signatures import VERIFIED_MAX, BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing
 from quorate.messaging.evidence_verifier import Directory
-from quorate.model.codec import Value, decode, encode
-from quorate.model.signed_statements import Envelope, Plain
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.signing.signed_statements import Envelope, Plain
 from quorate.model.transaction import Answer, TransferCredits
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn

@@ -16,9 +16,9 @@ from quorate.execute.runtimes.store import KEY_FILE, PASSED, RuntimeStore, mark_
 from quorate.execute.wasm.code_cache import KEY_BYTES
 from quorate.execute.wasm.machine_code import MAC_BYTES
 from quorate.home.config import NodeConfig
-from quorate.model.node_problems import NodeProblem
+from quorate.model.nodes.node_problems import NodeProblem
+from quorate.model.responses.upgrade_views import MemberRelease, ReleasesView
 from quorate.model.units import MIB
-from quorate.model.upgrade_views import MemberRelease, ReleasesView
 from quorate.node import startup, wiring
 from quorate.node.deployment import control
 from quorate.node.roles.provider import available_memory, runtime_recompiler

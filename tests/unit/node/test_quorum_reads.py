@@ -16,11 +16,11 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.history_pin import LogRootNews
+from quorate.model.history.history_pin import LogRootNews
 from quorate.model.network import Checkpoint
 from quorate.model.network_membership import MemberNews
-from quorate.model.signed_statements import Proven
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.validators import SeatKeys
 from quorate.node.quorum_reads import QuorumReads
 

@@ -10,7 +10,7 @@ import pytest
 from quorate.crypto.digests import blob_digest, digest
 from quorate.execute.engine import Execution
 from quorate.model.claim import ClaimBody
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 from quorate.privacy.claims import claim
 

@@ -30,8 +30,8 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FolderSource, LargeContent, ResultFiles
 from quorate.errors import PolicyRefused
 from quorate.files.user_notes import ImportantNote, VersionNote
-from quorate.model.large_files import LargeFile
-from quorate.model.run_settings import SEPARATE_STEPS_FILE
+from quorate.model.runs.large_files import LargeFile
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
 from quorate.publishing import rerunning
 from quorate.publishing.large_copies import describe_large_inputs, draft_large_folder
 from quorate.publishing.notebooks import strip_outputs

@@ -14,7 +14,7 @@ from quorate.errors import MissingPackage
 from quorate.execute.packages import index, pip, source_archives
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.execute.packages.index import IndexSettings
-from quorate.model.source_lock import SourceArchive
+from quorate.model.locks.source_lock import SourceArchive
 from quorate.publishing import carried_sources, packages
 from quorate.publishing.licenses import has_free_license
 from quorate.publishing.recipe_runs import RecipeRun

@@ -11,8 +11,8 @@ from quorate.errors import PolicyRefused
 from quorate.execute.engine import Observation
 from quorate.execute.native.step_chain import read_tree
 from quorate.files.job_paths import job_folders
-from quorate.model.large_files import LocalFile
-from quorate.model.trap import RunStatus
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.trap import RunStatus
 from quorate.publishing.probes import SINGLE_PROBES_MAX, judge_probe, list_probes, require_reproduced
 from quorate.publishing.step_results import StepInputs, StepRun
 

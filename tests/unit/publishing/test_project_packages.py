@@ -14,8 +14,8 @@ from quorate.environments.conda.needs import CondaLock
 from quorate.environments.version_options import VersionOptions, version_options
 from quorate.errors import NotAllowed
 from quorate.files.user_notes import VersionNote
-from quorate.model.environment_lock import CondaPackage
-from quorate.model.source_lock import PackageBuild, SourceArchive
+from quorate.model.locks.environment_lock import CondaPackage
+from quorate.model.locks.source_lock import PackageBuild, SourceArchive
 from quorate.publishing import project_packages
 from quorate.publishing.project_lock import open_project_record
 from quorate.publishing.project_packages import ProjectPackages

@@ -11,7 +11,7 @@ from tests.support.scripts import write
 from quorate.client.records.draft_origin import Origin
 from quorate.execute.native.step_chain import JobTree
 from quorate.files.job_paths import job_folders
-from quorate.model.large_files import LocalFile
+from quorate.model.runs.large_files import LocalFile
 from quorate.publishing import project_view
 from quorate.publishing.project_record import ProjectRecord
 from quorate.scripts.request import RunRequest

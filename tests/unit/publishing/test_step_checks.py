@@ -9,7 +9,7 @@ from tests.support.native_steps import SETTINGS, steps_task, with_record
 from quorate.bundle.sources import trace_sources
 from quorate.errors import BadScript, UnsentFiles
 from quorate.execute.engine import Observation
-from quorate.model.large_files import LargeFile, LocalFile
+from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.publishing.array_checks import list_warnings, require_combined
 from quorate.publishing.bundle_contents import list_step_files
 from quorate.publishing.host_checks import require_none_sought

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from tests.support.native_steps import SETTINGS, steps_task, with_record
 
 from quorate.execute.engine import Observation
-from quorate.model.run_settings import FileTime
+from quorate.model.runs.run_settings import FileTime
 from quorate.publishing.step_results import RECORDED_PATHS_MAX, StepInputs
 
 FOLDER = SETTINGS["folder"]

@@ -17,7 +17,7 @@ from quorate.bundle.format import InputFile, sha256_of
 from quorate.bundle.reader import open_bundle
 from quorate.client.results.large_files import FolderSource, LargeContent, ResultFiles
 from quorate.errors import PolicyRefused
-from quorate.model.large_files import LargeFile
+from quorate.model.runs.large_files import LargeFile
 from quorate.publishing import withholding
 from quorate.publishing.leaks import rows as row_search
 from quorate.publishing.leaks import texts

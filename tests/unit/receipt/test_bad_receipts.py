@@ -8,8 +8,8 @@ import pytest
 from tests.support import plan_vectors
 from tests.support.published_receipts import Case, cases, file_of, finding, unpublished
 
-from quorate.model.codec import decode
-from quorate.model.mpc_plan import OPERATIONS, Plan
+from quorate.model.job_parts.mpc_plan import OPERATIONS, Plan
+from quorate.model.serialization.codec import decode
 from quorate.receipt.verify import STEPS
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,7 @@ from tests.support.values import made
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.secp256k1 import EvmKey
 from quorate.errors import BadSignature
-from quorate.model.evm import EvmSignature
+from quorate.model.contracts.evm import EvmSignature
 from quorate.model.units import JobId
 from quorate.model.validators import SeatKeys
 from quorate.receipt.evm import build_evm_receipt, evm_digest

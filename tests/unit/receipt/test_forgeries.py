@@ -23,14 +23,14 @@ from quorate.errors import OtherVersion
 from quorate.model.agreement import Agreement, EscrowOpened, LedgerTrust
 from quorate.model.assignment import Ack, Assignment
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
-from quorate.model.codec import decode
 from quorate.model.demands import Proof
-from quorate.model.identity import Suite
 from quorate.model.job import Job
+from quorate.model.job_parts.resources import asked
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
-from quorate.model.resources import asked
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Payment, Settlement
+from quorate.model.signing.identity import Suite
 from quorate.receipt.verify import STEPS, check
 
 Receipts = dict[str, Receipt]

@@ -12,8 +12,8 @@ from tests.support.frozen_receipts import RELEASE, verified
 
 from quorate.api import error_codes
 from quorate.errors import OtherVersion
-from quorate.model import json_form
-from quorate.model.codec import encode
+from quorate.model.serialization import json_form
+from quorate.model.serialization.codec import encode
 from quorate.receipt.json_files import readable_json
 from quorate.receipt.verify import from_json
 

@@ -15,11 +15,11 @@ from tests.support.values import made, quorum
 from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.model.assignment import Assignment
 from quorate.model.claim import Commit, RoundAbort, RoundClose
-from quorate.model.codec import decode
 from quorate.model.demands import Proof
 from quorate.model.outcome import Receipt, RoundRecord
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Payment, ReputationEvent, Settlement
-from quorate.model.signed_statements import Proven
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.transaction import (
     Cancel,
     CloseForced,

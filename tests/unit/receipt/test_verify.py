@@ -11,12 +11,12 @@ from tests.support.values import NO_DEMANDS, quorum
 from quorate.crypto.digests import value_digest
 from quorate.crypto.sealing import out_key
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes
-from quorate.model.codec import decode, encode
-from quorate.model.identity import Suite
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
-from quorate.model.output import Output
+from quorate.model.runs.output import Output
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.settlement import Settlement
+from quorate.model.signing.identity import Suite
 from quorate.privacy.tiers.sealed import EXECUTORS_SEE
 from quorate.receipt.verify import FORMAT, STEPS, check, check_json, check_result, from_json, to_json
 

@@ -7,8 +7,8 @@ from tests.support.ledger_channels import opened
 from tests.support.ledger_world import World
 from tests.support.values import TRUST
 
-from quorate.model.channel import Voucher
-from quorate.model.codec import decode
+from quorate.model.payments.channel import Voucher
+from quorate.model.serialization.codec import decode
 from quorate.receipt.channel import check_voucher
 from quorate.receipt.parsed_receipt import StepFailed
 

@@ -10,7 +10,7 @@ import pytest
 from quorate.client.results.result_files import FOLDERS_MAX, save_files
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import FILES_MAX, require_paths
+from quorate.model.runs.workspace import FILES_MAX, require_paths
 from quorate.scripts import job_files as sending
 from quorate.scripts.job_files import gathered
 

@@ -11,8 +11,8 @@ from nacl.signing import SigningKey
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BadText, TooFewSignatures
-from quorate.model.grant import did_of
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
+from quorate.model.users.grant import did_of
 from quorate.texts.signed import CLAUSE_TYPE, EVENT_TYPE, TextSignature, read_signed, require_signed, sign, signers_of
 from quorate.texts.strict_parsers import read_json, read_toml, span_ms, time_ms
 

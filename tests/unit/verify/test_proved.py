@@ -22,10 +22,10 @@ from quorate.language.host import Call
 from quorate.language.opcodes import TABLE
 from quorate.market.pricing import billed, meter_of, price
 from quorate.model.buying import Buy
-from quorate.model.codec import decode, encode
+from quorate.model.contracts.stark import CLASSES, CYCLES_MAX
 from quorate.model.job import Job
 from quorate.model.offer import prices_of
-from quorate.model.stark import CLASSES, CYCLES_MAX
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX, ProofFiles
 from quorate.verify.methods import OWN
 from quorate.verify.proved_claims import ProvedClaim, RunResult, check_proved_claim, decode_proof, nonce_of

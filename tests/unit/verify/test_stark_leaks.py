@@ -26,7 +26,7 @@ from quorate import errors
 from quorate.crypto.digests import value_digest
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
-from quorate.model.stark import StarkProof
+from quorate.model.contracts.stark import StarkProof
 from quorate.verify.stark.system import Hidden, ProofTerms, shipped
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from quorate.errors import BadProof, NotProvable, TooLarge, UnknownFunction, Wro
 from quorate.language.assembler import assemble
 from quorate.language.opcodes import TABLE, Op
 from quorate.language.verify import load
-from quorate.model.stark import ARGUMENT_BYTES_MAX, StarkArgument, StarkStatement
+from quorate.model.contracts.stark import ARGUMENT_BYTES_MAX, StarkArgument, StarkStatement
 from quorate.verify.stark import statements
 from quorate.verify.stark.provable_functions import WITHOUT_PROOF, require_provable
 from quorate.verify.stark.statements import build_argument, format_statement

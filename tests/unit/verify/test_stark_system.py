@@ -19,7 +19,7 @@ from quorate import errors
 from quorate.crypto.digests import blob_digest
 from quorate.language.assembler import assemble
 from quorate.language.host import Call
-from quorate.model.stark import CLASSES, PROOF_BYTES_MAX, StarkProof, StarkStatement
+from quorate.model.contracts.stark import CLASSES, PROOF_BYTES_MAX, StarkProof, StarkStatement
 from quorate.model.units import MIB
 from quorate.verify.stark import wire
 from quorate.verify.stark.limits import ProverLimits

@@ -13,7 +13,7 @@ from quorate.crypto.digests import digest
 from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
 from quorate.model.demands import Proof
-from quorate.model.trap import FAILURES, VOTABLE, RunStatus
+from quorate.model.runs.trap import FAILURES, VOTABLE, RunStatus
 from quorate.model.units import Digest, NodeId
 from quorate.model.verdict import Verdict
 from quorate.verify.methods import method_of

@@ -15,7 +15,7 @@ from quorate.adapters.transport.key_names import node_named
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.errors import QuorateError
 from quorate.files.private import replace_file
-from quorate.model.addresses import NodeAddress, parse_endpoint
+from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)

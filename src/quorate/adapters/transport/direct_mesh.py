@@ -35,7 +35,7 @@ from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.crypto.pair_keys import ASK, GRANT, SEALED, PairKeys
 from quorate.errors import BadSeal, InvalidField, QuorateError
-from quorate.model.addresses import NodeAddress, parse_endpoint
+from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)

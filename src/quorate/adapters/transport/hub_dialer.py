@@ -14,7 +14,7 @@ from math import inf
 from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.crypto.tls_certificates import certificates_in, issuer_among
 from quorate.errors import NoNetwork, QuorateError
-from quorate.model.addresses import NodeAddress, parse_endpoint
+from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.sockets.https_proxy import Proxy, connect, connect_either, find_proxy
 from quorate.sockets.socket_relay import relay
 

@@ -14,7 +14,7 @@ from quorate.adapters.transport.limits import check_node
 from quorate.crypto.signing import Identity
 from quorate.crypto.tls_certificates import TlsKey, certificates_in, check_certificate, issuer_among
 from quorate.errors import InvalidField, UnreadableFile, quote_word
-from quorate.model.addresses import LinkKind, parse_endpoint
+from quorate.model.nodes.addresses import LinkKind, parse_endpoint
 from quorate.model.units import MIB, Millis, NodeId
 
 

@@ -30,8 +30,8 @@ from quorate.adapters.transport.zenoh_session import Session
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.pair_keys import ASK, GRANT, PairKeys
 from quorate.errors import InvalidField, PeerError, QuorateError
-from quorate.model.addresses import parse_endpoint
 from quorate.model.network_membership import MEMBERS_MAX
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.units import Digest, NodeId
 
 SIDES = (0, 1)

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from quorate.adapters.transport.key_names import KeyNames
 from quorate.adapters.transport.limits import BLOB_RANGE_BYTES_MAX, MESSAGE_BYTES_MAX
 from quorate.adapters.transport.mesh_settings import MeshSettings
-from quorate.model.addresses import LinkKind, parse_endpoint
 from quorate.model.network_membership import MEMBERS_MAX
+from quorate.model.nodes.addresses import LinkKind, parse_endpoint
 from quorate.model.units import NodeId
 
 _OVERHEAD_BYTES_MAX = 4096

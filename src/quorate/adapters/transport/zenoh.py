@@ -28,7 +28,7 @@ from quorate.adapters.transport.mesh_base import Above, Routes
 from quorate.adapters.transport.mesh_settings import MeshSettings, check_credentials, check_settings
 from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, Stream
 from quorate.errors import WorldError
-from quorate.model.discovery import check_pattern, check_replies
+from quorate.model.market.discovery import check_pattern, check_replies
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import BlobSource, FrameHandler, Handler, ReplyHandler
 

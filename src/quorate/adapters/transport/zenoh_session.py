@@ -30,7 +30,7 @@ from quorate.adapters.transport.paced_stream import PIECE_BYTES
 from quorate.adapters.transport.send_queue import Lane
 from quorate.crypto.wrapping import WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
 from quorate.errors import BadSeal, PortTaken, WorldError
-from quorate.model.discovery import REPLY_BYTES_MAX
+from quorate.model.market.discovery import REPLY_BYTES_MAX
 from quorate.model.network_membership import MEMBERS_MAX
 from quorate.model.units import NodeId
 from quorate.ports import ReplyHandler

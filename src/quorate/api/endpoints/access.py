@@ -8,8 +8,7 @@ from msgspec import Meta
 
 from quorate.api.endpoints.registry import ACCESS, ApiRole, Caller, Scope, digest_named
 from quorate.api.http_forms import Parameters
-from quorate.model.access import JoinTenant, SignIn, SignInOrder
-from quorate.model.access_views import (
+from quorate.model.responses.access_views import (
     AccessPage,
     CallerView,
     NewToken,
@@ -22,6 +21,7 @@ from quorate.model.access_views import (
     TokenView,
 )
 from quorate.model.units import NodeId
+from quorate.model.users.access import JoinTenant, SignIn, SignInOrder
 
 if TYPE_CHECKING:
     from quorate.node.access.authentication import Authenticator

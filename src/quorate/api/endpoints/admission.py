@@ -10,7 +10,7 @@ from quorate.api.endpoints.governance import GOVERNANCE
 from quorate.api.endpoints.registry import EVERY_NODE, HEX, ApiRole, Caller, Scope
 from quorate.api.http_forms import Parameters
 from quorate.errors import InvalidField
-from quorate.model.admission_views import (
+from quorate.model.responses.admission_views import (
     InvitationOrder,
     InvitationView,
     MemberState,

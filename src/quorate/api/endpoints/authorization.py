@@ -25,18 +25,18 @@ from quorate.api.endpoints.money import AccountName
 from quorate.api.endpoints.registry import GUARDS, REQUESTER, Guard, TenantCall, digest_named
 from quorate.crypto.digests import blob_digest, body_digest
 from quorate.errors import InvalidField, NotAllowed, UnknownBlob, UnknownContract, UnknownData, UnknownJob
-from quorate.model.codec import decode, type_tag
-from quorate.model.dataset import DataOrder
 from quorate.model.enclave import EvidenceOrder
-from quorate.model.grant import Grantee, GrantOrder
 from quorate.model.job import Job
-from quorate.model.job_posts import SignedPost
-from quorate.model.money import AccountView, MoneyOrder
-from quorate.model.score_feed import ScoreFeed
+from quorate.model.job_parts.dataset import DataOrder
+from quorate.model.market.score_feed import ScoreFeed
+from quorate.model.payments.money import AccountView, MoneyOrder
+from quorate.model.responses.views import Ids
+from quorate.model.serialization.codec import decode, type_tag
 from quorate.model.submission import Await, JobIds, QuoteRequest, Submission, Wraps
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import DIGEST_BYTES, Digest, JobId
-from quorate.model.views import Ids
+from quorate.model.users.grant import Grantee, GrantOrder
+from quorate.model.users.job_posts import SignedPost
 
 if TYPE_CHECKING:
     from quorate.node.access.tenant_usage import TenantUsage

@@ -11,8 +11,8 @@ from quorate.api.endpoints.registry import REQUESTER, Caller, Scope, digest_name
 from quorate.api.http_forms import Parameters, Upload
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.errors import InvalidField, TooLarge, UnknownBlob
+from quorate.model.responses.views import Ids
 from quorate.model.units import DIGEST_BYTES, Digest
-from quorate.model.views import Ids
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from quorate.api.endpoints.registry import HEX, ApiRole, Caller, Scope
 from quorate.api.http_forms import Parameters
 from quorate.errors import InvalidField
-from quorate.model.channel import ChannelList, ChannelView
-from quorate.model.money import MoneyOrder
+from quorate.model.payments.channel import ChannelList, ChannelView
+from quorate.model.payments.money import MoneyOrder
 from quorate.model.units import DIGEST_BYTES
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from msgspec import Meta
 
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope, digest_named
 from quorate.api.http_forms import Parameters
-from quorate.model.dataset import DataOrder
-from quorate.model.views import ChunkCheck, HeldData
+from quorate.model.job_parts.dataset import DataOrder
+from quorate.model.responses.views import ChunkCheck, HeldData
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler

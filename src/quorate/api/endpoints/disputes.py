@@ -10,7 +10,7 @@ from quorate.api.endpoints.jobs import JobName, any_job_id
 from quorate.api.endpoints.registry import REQUESTER, ApiRole, Caller, Scope
 from quorate.api.http_forms import Parameters
 from quorate.model.dispute import CaseNews
-from quorate.model.score_feed import NEWEST, ScoreFeed
+from quorate.model.market.score_feed import NEWEST, ScoreFeed
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.node_departure import DepartureView, ServiceView
+from quorate.model.networks.node_departure import DepartureView, ServiceView
 
 if TYPE_CHECKING:
     from quorate.node.drain_handler import DrainHandler

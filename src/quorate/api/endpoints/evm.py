@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.jobs import JobName, any_job_id, find_job
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope
-from quorate.model.evm import EvmReceipt
+from quorate.model.contracts.evm import EvmReceipt
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler

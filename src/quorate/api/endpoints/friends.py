@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.api.http_forms import Parameters
-from quorate.model.friends import FriendList, FriendOrder, Repayment
+from quorate.model.market.friends import FriendList, FriendOrder, Repayment
 
 if TYPE_CHECKING:
     from quorate.node.friends import Friends

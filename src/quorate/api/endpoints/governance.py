@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.governance_views import AppointmentOrder, ApprovalOrder, GovernorsView, ProposalView, TreasuryOrder
+from quorate.model.responses.governance_views import (
+    AppointmentOrder,
+    ApprovalOrder,
+    GovernorsView,
+    ProposalView,
+    TreasuryOrder,
+)
 
 if TYPE_CHECKING:
     from quorate.node.governance_handler import Governance

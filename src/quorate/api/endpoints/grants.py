@@ -8,7 +8,7 @@ from msgspec import Meta
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
 from quorate.api.http_forms import Parameters
-from quorate.model.grant import Grantee, GrantOrder, GrantView
+from quorate.model.users.grant import Grantee, GrantOrder, GrantView
 
 if TYPE_CHECKING:
     from quorate.node.access.grants import GrantBook

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.jobs import JobName, find_job
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.job_posts import JobThread, SignedPost
+from quorate.model.users.job_posts import JobThread, SignedPost
 
 if TYPE_CHECKING:
     from quorate.node.access.job_posts import PostBook

@@ -13,12 +13,12 @@ from quorate.api.endpoints.registry import HEX, REQUESTER, Caller, Scope
 from quorate.api.http_forms import Parameters
 from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
-from quorate.model.codec import encode
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.outcome import Outcome, Receipt
+from quorate.model.responses.views import Explanation, JobList, JobView, LiveView, OwnMachine, Quote, Ready
+from quorate.model.serialization.codec import encode
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
-from quorate.model.views import Explanation, JobList, JobView, LiveView, OwnMachine, Quote, Ready
 
 if TYPE_CHECKING:
     from quorate.jobs.requester.state import JobState

@@ -10,9 +10,9 @@ from quorate.access.caller import ALL_HOLDERS
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
 from quorate.api.http_forms import Parameters
 from quorate.errors import NotAllowed
-from quorate.model.key_recovery import AccountKeys, KeysProof, ReplaceKeys
-from quorate.model.money import MoneyOrder
+from quorate.model.payments.money import MoneyOrder
 from quorate.model.units import NodeId
+from quorate.model.users.key_recovery import AccountKeys, KeysProof, ReplaceKeys
 
 if TYPE_CHECKING:
     from quorate.node.key_handler import KeyHandler

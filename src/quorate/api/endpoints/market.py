@@ -10,7 +10,7 @@ from msgspec import Meta
 from quorate.api.endpoints.registry import REQUESTER, Caller, Scope
 from quorate.api.http_forms import Parameters
 from quorate.errors import InvalidField
-from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
+from quorate.model.responses.market_views import MarketFilter, MarketOrder, MarketView
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler

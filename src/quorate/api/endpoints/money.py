@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.api.http_forms import Parameters
-from quorate.model.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
+from quorate.model.payments.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
 
 if TYPE_CHECKING:
     from quorate.node.ledger_client import LedgerClient

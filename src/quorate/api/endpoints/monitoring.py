@@ -12,8 +12,8 @@ from quorate.api.endpoints.registry import REQUESTER, Caller, Scope
 from quorate.api.http_forms import JobChanges, Parameters
 from quorate.errors import InvalidField
 from quorate.model.job_listing import NAME_CHARACTERS_MAX, STATE_WORDS, JobFilter
-from quorate.model.monitoring_views import PERIODS_KEPT, Counts, Period, ProviderList, Timeline
-from quorate.model.views import JobList
+from quorate.model.responses.monitoring_views import PERIODS_KEPT, Counts, Period, ProviderList, Timeline
+from quorate.model.responses.views import JobList
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler

@@ -9,7 +9,7 @@ from msgspec import Meta
 from quorate.api.endpoints.registry import EVERY_NODE, ApiRole, Caller, Scope, digest_named
 from quorate.api.http_forms import Parameters
 from quorate.errors import NotServing
-from quorate.model.monitoring_views import BackupView, Health
+from quorate.model.responses.monitoring_views import BackupView, Health
 
 if TYPE_CHECKING:
     from quorate.node.deployment.backup_store import BackupStore

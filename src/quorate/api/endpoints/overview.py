@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from quorate.api.endpoints.registry import EVERY_NODE, REQUESTER, Caller, Scope
 from quorate.api.error_codes import ListedError
 from quorate.api.error_codes import listing as listed_errors
-from quorate.model.history_pin import HistoryClaim, HistoryView
+from quorate.model.history.history_pin import HistoryClaim, HistoryView
 from quorate.model.network import Genesis
-from quorate.model.views import LedgerView, NetworkView, NodeView
+from quorate.model.responses.views import LedgerView, NetworkView, NodeView
 
 if TYPE_CHECKING:
     from quorate.node.node import Node

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import POLICY, REQUESTER, Caller, Scope
-from quorate.model.policy_views import FactsWanted, PolicyFacts, PolicyList, PolicyView
+from quorate.model.responses.policy_views import FactsWanted, PolicyFacts, PolicyList, PolicyView
 
 if TYPE_CHECKING:
     from quorate.node.policy_handler import PolicyHandler

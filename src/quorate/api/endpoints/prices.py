@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.provider_price_views import PriceOrder, PriceView
+from quorate.model.responses.provider_price_views import PriceOrder, PriceView
 
 if TYPE_CHECKING:
     from quorate.node.roles.provider.role import Provider

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
 from quorate.api.http_forms import Parameters
-from quorate.model.preemption import ReservationList, ReservationOrder, ReservationView, ReservationWish
+from quorate.model.market.preemption import ReservationList, ReservationOrder, ReservationView, ReservationWish
 
 if TYPE_CHECKING:
     from quorate.node.roles.requester.buying.reservations import ReservationHandler

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.upgrade_views import ReleasesView, UpgradeOrder, UpgradeView
+from quorate.model.responses.upgrade_views import ReleasesView, UpgradeOrder, UpgradeView
 
 if TYPE_CHECKING:
     from quorate.node.peer_versions import Releases

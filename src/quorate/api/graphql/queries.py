@@ -46,7 +46,7 @@ from quorate.api.parameters import read_parameters
 from quorate.api.products import ENDPOINTS
 from quorate.api.server_sent_events import EventStream
 from quorate.errors import InvalidField, QuorateError, TooLarge
-from quorate.model.json_form import from_json, from_plain, to_plain
+from quorate.model.serialization.json_form import from_json, from_plain, to_plain
 
 SCHEMA = build_schema(schema_text())
 _BY_NAME = {endpoint.name: endpoint for endpoint in ENDPOINTS}

@@ -12,7 +12,7 @@ from typing import Any
 
 from quorate.access.caller import Scope
 from quorate.api.description import api_description
-from quorate.model.json_form import is_wide
+from quorate.model.serialization.json_form import is_wide
 
 INPUT = "input"
 INT_MAX = 2**31 - 1

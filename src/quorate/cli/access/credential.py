@@ -22,8 +22,8 @@ from quorate.credentials.token_parser import read_credential
 from quorate.files.private import world_error
 from quorate.files.saved_text import read_bytes, read_text
 from quorate.home.config import home_folder
-from quorate.model.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
-from quorate.model.grant import DID, did_of
+from quorate.model.responses.credential_views import CREDENTIAL_DAYS, CredentialKind, CredentialView, IssuerPapers
+from quorate.model.users.grant import DID, did_of
 from quorate.texts.strict_parsers import time_ms
 
 if TYPE_CHECKING:

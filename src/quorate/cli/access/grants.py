@@ -12,7 +12,7 @@ from quorate.cli.jobs.job_ids import client_of_job
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
-from quorate.model.grant import DID, GRANT_DAYS, GrantKind, GrantView, did_of
+from quorate.model.users.grant import DID, GRANT_DAYS, GrantKind, GrantView, did_of
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

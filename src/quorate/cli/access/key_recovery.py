@@ -21,10 +21,10 @@ from quorate.client.node_address import api_client_for
 from quorate.client.recovery.secret_shares import code_of
 from quorate.client.recovery.steps import KeyRecovery
 from quorate.home.config import home_folder, load_genesis
-from quorate.model.codec import V, decode, encode
-from quorate.model.grant import account_of, did_of
-from quorate.model.key_recovery import GivenShare, RecoveryPlan, RecoveryRequest
+from quorate.model.serialization.codec import V, decode, encode
 from quorate.model.units import NodeId
+from quorate.model.users.grant import account_of, did_of
+from quorate.model.users.key_recovery import GivenShare, RecoveryPlan, RecoveryRequest
 
 T = TypeVar("T")
 REQUEST_FILE = "recovery.request"

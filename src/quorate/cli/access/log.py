@@ -14,7 +14,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.node_address import api_client_for
 from quorate.home.config import home_folder
-from quorate.model.access_views import AccessLine
+from quorate.model.responses.access_views import AccessLine
 
 SHOWN = 10
 EXAMPLE = "quorate tenant log --refused\nquorate tenant log --export > access.jsonl"

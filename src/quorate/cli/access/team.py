@@ -19,8 +19,8 @@ from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.formatting.units import money, plural, printable, short
 from quorate.client.teams.team_formatting import SHARED, UNPROVEN, UNREADABLE, deed, person
-from quorate.model.grant import GRANT_DAYS, did_of
 from quorate.model.program import NATIVE
+from quorate.model.users.grant import GRANT_DAYS, did_of
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

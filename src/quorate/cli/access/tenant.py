@@ -13,7 +13,14 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
-from quorate.model.access_views import INVITATION_DAYS, NEWCOMER_MICRO, Quotas, RoleName, TenantInvitation, TenantView
+from quorate.model.responses.access_views import (
+    INVITATION_DAYS,
+    NEWCOMER_MICRO,
+    Quotas,
+    RoleName,
+    TenantInvitation,
+    TenantView,
+)
 
 if TYPE_CHECKING:
     from quorate.client.teams.access import Access

@@ -11,7 +11,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.teams.access import in_range, token_named
 from quorate.client.wall_clock import now_ms
-from quorate.model.access_views import TOKEN_DAYS, TokenOrder, TokenView
+from quorate.model.responses.access_views import TOKEN_DAYS, TokenOrder, TokenView
 
 REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
 NEW = "quorate token new grafana --scope metrics:read --days 90"

@@ -15,7 +15,7 @@ from quorate.api import node_process
 from quorate.errors import InvalidField
 from quorate.execute.engine import Engine, Execution, Task
 from quorate.home.paths import is_local
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.node.deployment import control
 from quorate.node.deployment.processes import record, recorded, spawn, stop
 from quorate.node.node import Node

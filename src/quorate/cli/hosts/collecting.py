@@ -24,7 +24,7 @@ from quorate.files.file_formatting import some
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
-from quorate.model.workspace import path_fault
+from quorate.model.runs.workspace import path_fault
 from quorate.publishing.decisions import Consent, read_decisions
 from quorate.publishing.project_lock import find_private_results, open_project_record
 from quorate.publishing.project_record import ProjectRecord

@@ -11,7 +11,7 @@ from pathlib import Path
 from quorate.cli.hosts.messages import GIVEN, MADE, PROJECT
 from quorate.environments.projects.project import folders_above
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
-from quorate.model.workspace import path_fault
+from quorate.model.runs.workspace import path_fault
 from quorate.scripts.excluded_files import Sieve, is_of_tool
 from quorate.scripts.tracked_files import list_tracked
 

@@ -9,8 +9,8 @@ from quorate.cli.terminal import render
 from quorate.client.formatting.units import readable
 from quorate.errors import JobFailed
 from quorate.language import abort_texts
-from quorate.model.codec import decode
-from quorate.model.contract_call import CallOutcome
+from quorate.model.contracts.contract_call import CallOutcome
+from quorate.model.serialization.codec import decode
 
 if TYPE_CHECKING:
     from quorate.client.results.array_elements import Element

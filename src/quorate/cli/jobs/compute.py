@@ -49,7 +49,7 @@ from quorate.market.amount_formatting import in_credits
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.live_log import Live
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
 
 app = PreparedApp(

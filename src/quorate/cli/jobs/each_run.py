@@ -31,7 +31,7 @@ from quorate.files.job_paths import name_of
 from quorate.home.paths import has_no_user, home_path
 from quorate.market.amount_formatting import in_credits
 from quorate.model.program import NATIVE
-from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
+from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.units import MicroCredits
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import is_step

@@ -11,7 +11,7 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.errors import InvalidField
-from quorate.model.evm import EvmReceipt, EvmStatement
+from quorate.model.contracts.evm import EvmReceipt, EvmStatement
 from quorate.receipt.evm import CONTRACT_FILE, contract_source
 
 if TYPE_CHECKING:

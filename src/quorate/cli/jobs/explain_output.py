@@ -12,9 +12,9 @@ from quorate.cli.terminal import render
 from quorate.client.formatting.units import odds
 from quorate.errors import QuorateError, cause_and_fix
 from quorate.market.amount_formatting import in_credits
-from quorate.model.sentence_wording import WITHOUT_ENGINE
-from quorate.model.unreachable_advice import NO_PROVIDERS
-from quorate.model.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
+from quorate.model.responses.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
+from quorate.model.sentences.sentence_wording import WITHOUT_ENGINE
+from quorate.model.sentences.unreachable_advice import NO_PROVIDERS
 from quorate.verify.methods import method_named
 
 RANKED_MAX = 12

@@ -38,7 +38,7 @@ from quorate.environments.version_options import suggest_earlier_date
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.job_labels import labels_of
+from quorate.model.job_parts.job_labels import labels_of
 from quorate.model.units import KIB, MIB
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_called, tier_named

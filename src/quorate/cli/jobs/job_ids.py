@@ -20,7 +20,7 @@ from quorate.privacy.tiers import tier_in_view
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.model.views import JobList, JobView
+    from quorate.model.responses.views import JobList, JobView
     from quorate.privacy.tier import Tier
 
 JobArgument = Annotated[str | None, Parameter(help="The job id, or its first characters (default: your newest job).")]

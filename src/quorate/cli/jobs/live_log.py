@@ -16,7 +16,7 @@ from quorate.model.units import KIB, LOG_BYTES_MAX
 
 if TYPE_CHECKING:
     from quorate.client.live_log import Live, LiveText
-    from quorate.model.live_log import StreamName
+    from quorate.model.runs.live_log import StreamName
 
 LINE_BYTES_MAX = 4 * KIB
 """A line is printed without its end when it is this long."""

@@ -20,8 +20,8 @@ from quorate.client.user_warnings import build_refutation_field, warn_if_refuted
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.live_log import Live
-    from quorate.model.live_log import StreamName
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
+    from quorate.model.runs.live_log import StreamName
 
 LOGS_PAGE = epilogue(
     "quorate logs -f\nquorate logs 3fa41b2c",

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from quorate.errors import PolicyRefused
-from quorate.model.workspace import path_fault
+from quorate.model.runs.workspace import path_fault
 
 
 def list_named_files(command: Sequence[str]) -> list[str]:

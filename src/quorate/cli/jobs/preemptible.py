@@ -20,8 +20,8 @@ from quorate.market.amount_formatting import in_credits
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
     from quorate.client.results.result import Result
-    from quorate.model.preemption import ReservationView
-    from quorate.model.views import JobView
+    from quorate.model.market.preemption import ReservationView
+    from quorate.model.responses.views import JobView
 
     Finished = Callable[[Client, str, OutputOptions, ProgressDisplay, LiveLog], Awaitable[JobView]]
 

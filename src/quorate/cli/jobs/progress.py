@@ -17,11 +17,11 @@ from quorate.cli.terminal import render
 from quorate.cli.terminal.transfer_display import TransferMeter
 from quorate.client.formatting.run_endings import more_time, out_of_stack, with_price
 from quorate.errors import NoNetwork, QuorateError, cause_and_fix
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
 SHORT_JOB_S = 2.0
 """A job that ends sooner shows only its agreed output."""

@@ -28,9 +28,9 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.user_warnings import build_refutation_field
-from quorate.model.contract_call import CALL_OUTCOME
-from quorate.model.media_types import NPY, WAV
-from quorate.model.trap import RunStatus
+from quorate.model.contracts.contract_call import CALL_OUTCOME
+from quorate.model.job_parts.media_types import NPY, WAV
+from quorate.model.runs.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
 
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.results.array_elements import Element
     from quorate.client.results.result import Result
-    from quorate.model.stark import StarkStatement
-    from quorate.model.views import JobView
+    from quorate.model.contracts.stark import StarkStatement
+    from quorate.model.responses.views import JobView
 
 
 class Destination(NamedTuple):

@@ -22,7 +22,7 @@ from quorate.client.user_warnings import build_refutation_field, warn_if_refuted
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.model.outcome import Receipt
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
 SKIP_HELP = (
     "Accept the result even if the script tried and failed to use the network, or files that you have but did not send."

@@ -244,7 +244,7 @@ def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRe
     from quorate.client.drafting.unsent_files import RunAgain
     from quorate.execute.kinds import kind_of
     from quorate.model.job import INPUT_BYTES_MAX
-    from quorate.model.trap import RunStatus
+    from quorate.model.runs.trap import RunStatus
 
     record.require_complete(draft.on_unsent)
     request = draft.request

@@ -44,10 +44,10 @@ from quorate.errors import ContradictoryOptions, DiskFull, InvalidField, JobFail
 from quorate.execute.engine import Glimpse
 from quorate.execute.kinds import is_revised, kind_of
 from quorate.home.config import home_folder, load_config
-from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.offer import tiers_of
 from quorate.model.program import NATIVE, TIER_LIMITS
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.verify.methods import OWN
 
 _Done = TypeVar("_Done")

@@ -20,10 +20,10 @@ from quorate.execute.kinds import is_revised, kind_of
 from quorate.files.user_notes import DateNote, ImportantNote, ProgressNote
 from quorate.market.amount_formatting import in_credits
 from quorate.model.attestation import UNTESTED
-from quorate.model.codec import decode
-from quorate.model.contract_call import CALL_OUTCOME
-from quorate.model.mpc_session import TWO_CAN_READ
-from quorate.model.workspace import PACKAGES, RUN_INPUT, RunInput
+from quorate.model.contracts.contract_call import CALL_OUTCOME
+from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunInput
+from quorate.model.serialization.codec import decode
+from quorate.model.shares.mpc_session import TWO_CAN_READ
 from quorate.privacy.sealed_programs import count_sealable
 from quorate.privacy.tiers import tier_in_view
 from quorate.verify.methods import method_named, method_of
@@ -31,7 +31,7 @@ from quorate.verify.methods import method_named, method_of
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
     from quorate.client.results.result_files import SavedFile
-    from quorate.model.views import JobView, Quote
+    from quorate.model.responses.views import JobView, Quote
 
 NAMES_MAX = 3
 NOTES_MAX = 4

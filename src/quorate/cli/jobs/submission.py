@@ -28,7 +28,7 @@ from quorate.market.amount_formatting import in_credits
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
 SETTLING_S = 2.0
 """How long a result waits for its payment, so that the last line can name the price."""

@@ -22,7 +22,9 @@ from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
 from quorate.execute.runtimes.published import published
-from quorate.model.admission_views import (
+from quorate.model.nodes.node_problems import describe_problem_code
+from quorate.model.program import CONTAINER, NATIVE
+from quorate.model.responses.admission_views import (
     EACH_MACHINE,
     USUAL_MINUTES,
     InvitationOrder,
@@ -32,13 +34,11 @@ from quorate.model.admission_views import (
     RemovalOrder,
     name_separate_operators,
 )
-from quorate.model.monitoring_views import ProviderView
-from quorate.model.node_problems import describe_problem_code
-from quorate.model.program import CONTAINER, NATIVE
+from quorate.model.responses.monitoring_views import ProviderView
+from quorate.model.responses.upgrade_views import MemberRelease
+from quorate.model.responses.voting_capacity import OPERATORS_MIN
+from quorate.model.sentences.unreachable_advice import NAT_ADVICE
 from quorate.model.units import MIB
-from quorate.model.unreachable_advice import NAT_ADVICE
-from quorate.model.upgrade_views import MemberRelease
-from quorate.model.voting_capacity import OPERATORS_MIN
 
 REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)
 

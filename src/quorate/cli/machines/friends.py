@@ -14,7 +14,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.friends import friend_line
 from quorate.client.friend_names import node_named
-from quorate.model.friends import FriendList, FriendOrder, Repayment
+from quorate.model.market.friends import FriendList, FriendOrder, Repayment
 
 Request = TypeVar("Request")
 NodeName = Annotated[str, Parameter(help="A name or an id from `quorate network members`.")]

@@ -13,8 +13,8 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
-from quorate.model.governance import GOVERNORS_MAX
-from quorate.model.governance_views import (
+from quorate.model.networks.governance import GOVERNORS_MAX
+from quorate.model.responses.governance_views import (
     NO_DESK,
     AppointmentOrder,
     ApprovalOrder,

@@ -141,7 +141,7 @@ def note_setup(runtimes: list[RuntimeReport], unit: UnitReport) -> None:
 
 def note_port(home: Path) -> None:
     """Tell the operator of a provider if it did not get the documented port."""
-    from quorate.model.addresses import parse_endpoint
+    from quorate.model.nodes.addresses import parse_endpoint
     from quorate.node.chosen_address import PROVIDER_PORTS, has_fixed_port
 
     config = load_config(home / "node" / "config.json")

@@ -17,8 +17,8 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
 from quorate.home.config import home_folder
-from quorate.model.admission_views import USUAL_MINUTES, InvitationOrder
-from quorate.model.views import LedgerView
+from quorate.model.responses.admission_views import USUAL_MINUTES, InvitationOrder
+from quorate.model.responses.views import LedgerView
 
 invite_app = App(name="invite", help_epilogue=epilogue("quorate ledger invite --operator acme", *REFUSALS))
 join_app = App(

@@ -16,7 +16,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
-from quorate.model.views import LedgerView
+from quorate.model.responses.views import LedgerView
 
 HANDOVER_S = 30.0
 FIRST_BLOCK_S = 120.0

@@ -19,7 +19,7 @@ from quorate.client.client import Client
 from quorate.client.keys.keyring import USER
 from quorate.home.config import home_folder, load_config
 from quorate.market.amount_formatting import in_credits
-from quorate.model.money import AccountView
+from quorate.model.payments.money import AccountView
 
 LEAVING_LINES = 3
 Amount = Annotated[

@@ -32,12 +32,12 @@ from quorate.cli.ssh.ssh_session import (
 )
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
-from quorate.model.admission_views import InvitationOrder, MemberView
 from quorate.model.network_membership import check_name
-from quorate.model.node_problems import NodeProblem, describe_problem_code
+from quorate.model.nodes.node_problems import NodeProblem, describe_problem_code
+from quorate.model.responses.admission_views import InvitationOrder, MemberView
 
 if TYPE_CHECKING:
-    from quorate.model.admission_views import NewInvitation
+    from quorate.model.responses.admission_views import NewInvitation
 
 APPROVAL_POLL_S = 2
 

@@ -18,8 +18,8 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.options.listener_options import ListenerOptions, listener_json, say_listener
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
-from quorate.model.admission_views import InvitationOrder
 from quorate.model.network import PUZZLE_BITS_MAX
+from quorate.model.responses.admission_views import InvitationOrder
 from quorate.node.deployment.external_services import extras_of
 
 create_app = App(

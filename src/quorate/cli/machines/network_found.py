@@ -15,7 +15,7 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.home.config import home_folder
-from quorate.model.voting_capacity import OPERATORS_MIN
+from quorate.model.responses.voting_capacity import OPERATORS_MIN
 
 REFUSALS = (errors.AlreadyJoined, errors.InvalidField, errors.PolicyRefused, errors.WorldError)
 

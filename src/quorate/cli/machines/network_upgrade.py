@@ -10,7 +10,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.model.protocols import NEWEST
-from quorate.model.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder
+from quorate.model.responses.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder
 
 upgrade_app = App(
     name="upgrade",

@@ -18,11 +18,11 @@ from quorate.cli.purge import confirm_home_purge
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import on_interruption
 from quorate.home.config import RECOVERY_WRITTEN, home_of_any_age, load_config, load_genesis
-from quorate.model.device_profiles import profile_named
-from quorate.model.node_problems import describe_problem_code, select_unreported
+from quorate.model.nodes.device_profiles import profile_named
+from quorate.model.nodes.node_problems import describe_problem_code, select_unreported
 from quorate.model.offer import RAY_WEAKENS
-from quorate.model.unreachable_advice import NAT_ADVICE
-from quorate.model.views import NodeView
+from quorate.model.responses.views import NodeView
+from quorate.model.sentences.unreachable_advice import NAT_ADVICE
 
 RECOVERY_ADVICE = "quorate network recovery-file FILE: without that file, no machine can replace this server"
 BUCKET_SEES = "its owner sees programs, public jobs, sizes and times; private inputs and results stay sealed"

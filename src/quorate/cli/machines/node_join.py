@@ -21,12 +21,12 @@ from quorate.cli.options.listener_options import ListenerOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.invitation_input import invitation_from
 from quorate.home.config import home_folder
-from quorate.model.device_profiles import profile_named
+from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.offer import DeviceClass, tiers_of
 from quorate.node.admission.invitation import Invitation
 
 if TYPE_CHECKING:
-    from quorate.model.admission import Welcome
+    from quorate.model.networks.admission import Welcome
     from quorate.node.deployment.join import JoinSettings
 
 JOIN_REFUSALS = (

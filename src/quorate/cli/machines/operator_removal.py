@@ -14,10 +14,10 @@ from quorate.api.endpoints import admission, governance
 from quorate.cli.machines.governors import warn_without_desk
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import foreground, render
-from quorate.model.admission_views import MemberView, RemovalOrder
-from quorate.model.governance import FOUNDER
-from quorate.model.governance_views import GovernorsView
-from quorate.model.views import LedgerView
+from quorate.model.networks.governance import FOUNDER
+from quorate.model.responses.admission_views import MemberView, RemovalOrder
+from quorate.model.responses.governance_views import GovernorsView
+from quorate.model.responses.views import LedgerView
 
 ONE_BY_ONE = "remove single members with quorate network remove NAME"
 

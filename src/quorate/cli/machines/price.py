@@ -13,7 +13,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
-from quorate.model.provider_price_views import PriceOrder
+from quorate.model.responses.provider_price_views import PriceOrder
 
 price_app = App(
     name="price",

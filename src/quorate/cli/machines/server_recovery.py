@@ -74,7 +74,7 @@ def recover(
         The address or name that others connect to (default: that of --listen).
     """
     from quorate.home.paths import default_home_path
-    from quorate.model.ledger_copies import COPIED
+    from quorate.model.nodes.ledger_copies import COPIED
     from quorate.node.deployment import control
     from quorate.node.deployment.server_recovery import recover_server
 

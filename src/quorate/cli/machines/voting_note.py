@@ -6,8 +6,8 @@ from quorate import errors
 from quorate.api.endpoints import admission
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder, load_config
-from quorate.model.admission_views import MemberView
-from quorate.model.voting_capacity import VotingCapacity, assess_voting
+from quorate.model.responses.admission_views import MemberView
+from quorate.model.responses.voting_capacity import VotingCapacity, assess_voting
 
 
 def assess_voting_here(members: list[MemberView]) -> VotingCapacity:

@@ -15,7 +15,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.market.amount_formatting import in_credits
-from quorate.model.channel import ChannelView
+from quorate.model.payments.channel import ChannelView
 
 OfProvider = Annotated[str, Parameter(help="A provider of a local network, such as provider-1.")]
 

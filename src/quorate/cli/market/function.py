@@ -26,7 +26,7 @@ from quorate.model.offer import FunctionOffer, Prices, prices_of
 
 if TYPE_CHECKING:
     from quorate.execute.functions.catalogue import CatalogueModel
-    from quorate.model.monitoring_views import FunctionView
+    from quorate.model.responses.monitoring_views import FunctionView
     from quorate.node.roles.provider.functions import FunctionStore
 
 OFFERED_WITHIN_S = 20.0

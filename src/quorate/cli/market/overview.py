@@ -14,7 +14,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.market.amount_formatting import in_credits
-from quorate.model.market_views import REGIONS_STATED, MarketOffer, MarketOrder, MarketView
+from quorate.model.responses.market_views import REGIONS_STATED, MarketOffer, MarketOrder, MarketView
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

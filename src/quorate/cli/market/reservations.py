@@ -16,7 +16,7 @@ from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.model.preemption import ReservationView
+    from quorate.model.market.preemption import ReservationView
 
 app = App(
     name="reservation",

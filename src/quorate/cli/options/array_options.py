@@ -7,7 +7,7 @@ import os
 import re
 
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
-from quorate.model.step_array import ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray
+from quorate.model.runs.step_array import ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray
 
 
 def parse_array(seeds: str, each: str, seed: int | None) -> StepArray | None:

@@ -19,7 +19,7 @@ _BEFORE_COMMENT = re.compile(r"""(?:"([^"]*+)"|'([^']*+)'|(-?\d+|0x[\da-fA-F]*))
 def named_values(words: Iterable[str], option: str) -> dict[str, str | bytes]:
     """A value that begins with @ stands for the bytes of that file."""
     from quorate.client.proofs.arguments import named_texts
-    from quorate.model.stark import ARGUMENT_BYTES_MAX
+    from quorate.model.contracts.stark import ARGUMENT_BYTES_MAX
 
     return {
         name: read_bytes(Path(text[1:]), name, ARGUMENT_BYTES_MAX) if text.startswith("@") else text

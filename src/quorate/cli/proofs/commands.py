@@ -21,7 +21,7 @@ from quorate.client.proofs.endorsements import endorse, issuer_at, new_issuer, r
 from quorate.client.proofs.openings import read_opening
 from quorate.client.proofs.prove import MadeProof, PlannedProof, ProofOptions, plan
 from quorate.client.proofs.verify import plain_statement
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 from quorate.verify.stark.statements import BETA, build_argument, format_argument
 
 MAKE = (

@@ -32,7 +32,7 @@ from quorate.model.units import Digest, digest_named
 from quorate.receipt.json_files import read_format_name
 
 if TYPE_CHECKING:
-    from quorate.model.history_pin import HistoryClaim
+    from quorate.model.history.history_pin import HistoryClaim
     from quorate.receipt.note import NoteCheck
     from quorate.receipt.service import AnswerCheck
     from quorate.receipt.verify import ReceiptCheck
@@ -185,13 +185,13 @@ def _verify_file(asked: VerifyRequest) -> int:
 
 
 def _is_answer(asked: VerifyRequest) -> bool:
-    from quorate.model.service_receipt import SERVICE_FORMAT
+    from quorate.model.services.service_receipt import SERVICE_FORMAT
 
     return read_format_name(asked.data) == SERVICE_FORMAT
 
 
 def _is_note(asked: VerifyRequest) -> bool:
-    from quorate.model.note import NOTE_FORMAT
+    from quorate.model.payments.note import NOTE_FORMAT
 
     return read_format_name(asked.data) == NOTE_FORMAT
 

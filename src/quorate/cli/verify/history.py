@@ -9,7 +9,7 @@ import msgspec
 
 from quorate import errors
 from quorate.cli.terminal import render
-from quorate.model.history_pin import NO_VALIDATORS, OTHER_NETWORK, HistoryClaim, HistoryView
+from quorate.model.history.history_pin import NO_VALIDATORS, OTHER_NETWORK, HistoryClaim, HistoryView
 
 WAIT_MS = 30_000
 NO_NODE = "no node of this network responds here"

@@ -14,7 +14,7 @@ from quorate.client.user_warnings import build_refutation_field
 from quorate.home.paths import has_listener, home_path
 
 if TYPE_CHECKING:
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
     from quorate.receipt.verify import ReceiptCheck
 
 RESPONSE_S = 5

@@ -64,9 +64,9 @@ def preload() -> list[Callable[[], object]]:
     from quorate.execute.native.editions import EDITIONS
     from quorate.execute.runtimes.published import published
     from quorate.execute.starter_packing import packed_sources
-    from quorate.model.codec import Value, prepare
-    from quorate.model.money import AccountView
-    from quorate.model.views import Ids, JobList, JobView, LiveView, NetworkView, Quote
+    from quorate.model.payments.money import AccountView
+    from quorate.model.responses.views import Ids, JobList, JobView, LiveView, NetworkView, Quote
+    from quorate.model.serialization.codec import Value, prepare
     from quorate.scripts.languages.python.file_calls import uses_of
     from quorate.scripts.languages.python.starter import Start, starter_file
     from quorate.scripts.request import RunRequest

@@ -23,7 +23,7 @@ from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKe
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import await_lock, make_private_folder, replace_file, world_error
 from quorate.home.trust_store import TrustStore
-from quorate.model.credential_views import CredentialStatus, IssuerPapers
+from quorate.model.responses.credential_views import CredentialStatus, IssuerPapers
 
 SEED_BYTES, DATE_BYTES = 32, 8
 

@@ -23,8 +23,8 @@ from quorate.client.submission.spot_checks import difference_of
 from quorate.client.wall_clock import now_ms
 from quorate.errors import CohortTooLarge, InvalidField, JobError
 from quorate.execute.kinds import kind_of
-from quorate.model.grant import DID, did_of
 from quorate.model.units import Millis
+from quorate.model.users.grant import DID, did_of
 
 _DICE = secrets.SystemRandom()
 

@@ -17,7 +17,7 @@ from quorate.credentials.verify import TrustFiles, proved, signed_content
 from quorate.errors import BadCredential, InvalidField, RevokedCredential
 from quorate.home.config import home_folder
 from quorate.home.trust_store import TrustStore
-from quorate.model.credential_views import (
+from quorate.model.responses.credential_views import (
     CREDENTIAL_DAYS,
     CREDENTIAL_DAYS_MAX,
     CredentialKind,

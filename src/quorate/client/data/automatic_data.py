@@ -19,8 +19,8 @@ from quorate.client.data.datasets import DataProgress, DataSets
 from quorate.client.keys.keyring import Keyring
 from quorate.crypto.digests import digest
 from quorate.errors import DiskFull, UnknownData, WorldError
-from quorate.model.dataset import DataSet
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import DataSet
+from quorate.model.runs.large_files import LocalFile
 
 AUTOMATIC_NAME = re.compile("auto-[0-9a-f]{12}")
 SETS_KEPT = 4

@@ -15,8 +15,8 @@ from itertools import accumulate
 from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
-from quorate.model.dataset import CHUNK_BYTES, DATA_BYTES_MAX, DataFile, chunk_count
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DATA_BYTES_MAX, DataFile, chunk_count
+from quorate.model.runs.large_files import LocalFile
 from quorate.model.units import Digest
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import Named, listed, placed

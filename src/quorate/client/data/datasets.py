@@ -29,9 +29,9 @@ from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.errors import BadSeal, DiskFull, NameTaken, NoNetwork, UnknownData, WorldError, WrongKey
 from quorate.execute.engine import BlockSource
-from quorate.model.dataset import CHUNK_BYTES, DataOrder, DataSet
-from quorate.model.grant import did_of
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DataOrder, DataSet
 from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.model.users.grant import did_of
 from quorate.scripts.job_files import Named
 
 DataProgress: TypeAlias = Callable[[str, int, int], None]

@@ -39,7 +39,8 @@ from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.market.slot_waits import TRANSFER_MS
 from quorate.model import job as model
-from quorate.model.contract_call import CALL_OUTCOME
+from quorate.model.contracts.contract_call import CALL_OUTCOME
+from quorate.model.contracts.stark import PROVE_MS
 from quorate.model.demands import (
     Demands,
     Proof,
@@ -50,16 +51,15 @@ from quorate.model.demands import (
     operators_named,
 )
 from quorate.model.job import JobLimits, demand_on_members
-from quorate.model.job_labels import Cause, labels_of
-from quorate.model.large_files import LocalFile
-from quorate.model.media_types import is_of_media, require_media
+from quorate.model.job_parts.job_labels import Cause, labels_of
+from quorate.model.job_parts.media_types import is_of_media, require_media
+from quorate.model.job_parts.resources import PLAIN, asked
 from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
-from quorate.model.resources import PLAIN, asked
-from quorate.model.stark import PROVE_MS
-from quorate.model.tensors import TENSORS
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.runs.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.model.transaction import ContractHead
 from quorate.model.units import AMOUNT_MAX, MIB, Digest, MicroCredits, Millis
-from quorate.model.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.privacy.tiers import tier_named
 from quorate.scripts.named_limits import NamedLimits
 from quorate.verify.methods import method_of, require_options

@@ -19,11 +19,11 @@ from quorate.language.arguments import place_arguments
 from quorate.language.compiler.module import LIMITS
 from quorate.language.declaration import contract_of
 from quorate.language.host import Argument
-from quorate.model.codec import encode
-from quorate.model.contract import Contract, FunctionSignature
+from quorate.model.contracts.contract import Contract, FunctionSignature
+from quorate.model.contracts.stark import CLASSES, CYCLES_MAX
 from quorate.model.job import DEFAULT_LIMITS, JobLimits
 from quorate.model.program import Program
-from quorate.model.stark import CLASSES, CYCLES_MAX
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.model.units import Fuel, Millis
 from quorate.verify.stark.provable_functions import require_provable

@@ -42,10 +42,10 @@ from quorate.files.file_formatting import file_size
 from quorate.files.private import lock_folder, replace_file
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ImportantNote, ProgressNote
-from quorate.model.large_files import LocalFile
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.workspace import PACKAGES
 from quorate.model.units import Digest
-from quorate.model.workspace import PACKAGES
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import CONTAINER_INPUT_LIMIT, LARGE_CONTAINER_INPUT, listed
 from quorate.scripts.request import RunRequest

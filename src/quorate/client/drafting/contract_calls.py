@@ -10,12 +10,12 @@ from quorate.errors import InvalidField, TooLarge, UnknownFunction, WrongArgumen
 from quorate.execute.contracts.outcomes import arguments_value
 from quorate.language.host import Argument
 from quorate.language.state import ContractState
-from quorate.model.codec import encode
-from quorate.model.contract import CONTRACT_STATE_MAX, ID_BYTES, Contract, FunctionSignature
-from quorate.model.contract_call import ARGUMENT_BYTES_MAX, Balance, ContractCall
+from quorate.model.contracts.contract import CONTRACT_STATE_MAX, ID_BYTES, Contract, FunctionSignature
+from quorate.model.contracts.contract_call import ARGUMENT_BYTES_MAX, Balance, ContractCall
 from quorate.model.demands import Proof
 from quorate.model.job import JobLimits
 from quorate.model.program import TIER_LIMITS, Program
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import ContractHead
 from quorate.model.units import AMOUNT_MAX, KIB, Fuel, MicroCredits, Millis
 

@@ -24,12 +24,12 @@ from quorate.market.pricing import MEGA_FUEL
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.demands import Proof
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, DEFAULT_LIMITS, JobLimits
+from quorate.model.locks.source_lock import SourceLock
 from quorate.model.program import Program
-from quorate.model.source_lock import SourceLock
+from quorate.model.responses.views import OfferLine, Quote
+from quorate.model.responses.voting_capacity import advise_on_operators
+from quorate.model.sentences.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
-from quorate.model.unreachable_advice import UNREACHABLE, out_of_reach
-from quorate.model.views import OfferLine, Quote
-from quorate.model.voting_capacity import advise_on_operators
 from quorate.scripts.named_limits import NamedLimits
 from quorate.verify.methods import method_of
 

@@ -37,9 +37,9 @@ from quorate.execute.sandbox.command import LAYERS
 from quorate.execute.starter_packing import STARTER
 from quorate.files.user_notes import ProgressNote
 from quorate.model.buying import STOPPABLE
-from quorate.model.codec import decode
 from quorate.model.program import GIVEN
-from quorate.model.workspace import PACKAGES, RunInput
+from quorate.model.runs.workspace import PACKAGES, RunInput
+from quorate.model.serialization.codec import decode
 from quorate.verify.methods import method_of
 
 ADD_IT = "on each provider, install your release and run quorate runtime add native"

@@ -14,10 +14,10 @@ from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, Unreada
 from quorate.files.file_formatting import file_size, some
 from quorate.files.job_paths import name_of
 from quorate.home.config import home_folder
-from quorate.model.dataset import DataSet
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile, select_large_paths
+from quorate.model.job_parts.dataset import DataSet
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile, select_large_paths
+from quorate.model.runs.workspace import PACKAGES, RunFile, require_paths
 from quorate.model.units import MIB
-from quorate.model.workspace import PACKAGES, RunFile, require_paths
 from quorate.scripts import job_files
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.request import RunRequest

@@ -24,8 +24,8 @@ from quorate.execute.warm_workers.workers import LOAD_S, WorkerStopped
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import Program
+from quorate.model.runs.trap import RunStatus
 from quorate.model.text_encodings import as_utf8
-from quorate.model.trap import RunStatus
 from quorate.model.units import MIB
 
 TOKENIZER, CONFIG = COMPANIONS = ("tokenizer.json", "config.json")

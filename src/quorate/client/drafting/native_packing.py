@@ -22,14 +22,14 @@ from quorate.execute.native.program import native_program
 from quorate.execute.packages.debian import TEXLIVE, TEXLIVE_YEAR, list_texlive
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
-from quorate.model.codec import encode
-from quorate.model.environment_lock import PYTHON_2_VERSION, EnvironmentLock
-from quorate.model.run_settings import SETTINGS_FILE, FileTime, Observer, RunSettings, Step, StepKind
-from quorate.model.source_lock import SourceLock
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION, EnvironmentLock
+from quorate.model.locks.source_lock import SourceLock
+from quorate.model.locks.wheel_lock import WheelLock
+from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, Observer, RunSettings, Step, StepKind
+from quorate.model.runs.workspace import PACKAGES, RunFile
+from quorate.model.serialization.codec import encode
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import Millis
-from quorate.model.wheel_lock import WheelLock
-from quorate.model.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.latex.language import LATEX_HELPERS, LATEX_PROGRAMS
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_launcher
 from quorate.scripts.languages.notebook_cells import read_code

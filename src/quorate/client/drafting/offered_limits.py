@@ -13,7 +13,7 @@ from quorate.client.drafting.defaults import enough_operators, select_usable_off
 from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import supports_large_results
 from quorate.model.job import JobLimits
-from quorate.model.views import OfferLine
+from quorate.model.responses.views import OfferLine
 from quorate.verify.methods import method_of
 
 

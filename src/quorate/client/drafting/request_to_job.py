@@ -42,10 +42,10 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
 from quorate.files.script_source import command_source, python_source
 from quorate.files.user_notes import ImportantNote, ProgressNote
-from quorate.model.environment_lock import PYTHON_2_VERSION
-from quorate.model.large_files import LocalFile
-from quorate.model.run_settings import STEPS_MAX
-from quorate.model.workspace import RunFile, Workspace, path_fault
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.run_settings import STEPS_MAX
+from quorate.model.runs.workspace import RunFile, Workspace, path_fault
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import FoundFile, Named, advise_for_container, gathered, listed, placed, read_files
 from quorate.scripts.languages.octave.language import OCTAVE_VARIABLE

@@ -20,8 +20,8 @@ from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.files.user_notes import ProgressNote
 from quorate.model.program import NATIVE
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.pure_packages import may_be_found
 from quorate.scripts.languages.python.script import ReadScript, packed_for
 from quorate.scripts.languages.python.starter import describe_current_starter, starter_file

@@ -14,8 +14,8 @@ from quorate.client.records.draft_origin import SeedKind
 from quorate.crypto.digests import blob_digest, digest
 from quorate.execute.native.array_elements import named_seed
 from quorate.guest.starter.secret_libraries import SECRET_LIBRARIES
-from quorate.model.dataset import DataSet
-from quorate.model.run_settings import Step
+from quorate.model.job_parts.dataset import DataSet
+from quorate.model.runs.run_settings import Step
 from quorate.scripts.request import RunRequest
 
 FRESH_SEED_BITS = 256

@@ -15,8 +15,8 @@ from quorate.errors import ContradictoryOptions, InexactFunction, NoSuchFunction
 from quorate.model.demands import OTHER_BUILD
 from quorate.model.offer import build_engine
 from quorate.model.program import REPEATABLE, Program
+from quorate.model.responses.views import OfferLine, Quote
 from quorate.model.units import MIB
-from quorate.model.views import OfferLine, Quote
 from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, choose_proof, method_of
 
 USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, **AskedLimits().of_model().named)

@@ -24,7 +24,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import PACKAGES, Workspace
+from quorate.model.runs.workspace import PACKAGES, Workspace
 from quorate.scripts.file_consent import Need, missed_modules_fault, with_needs
 from quorate.scripts.job_files import listed, named_as, placed
 from quorate.scripts.languages.shell.language import SHELL

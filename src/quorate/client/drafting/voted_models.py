@@ -16,10 +16,10 @@ from quorate.client.results.array_elements import packed, with_workspace
 from quorate.errors import ContradictoryOptions
 from quorate.execute.functions.catalogue import wheel_lock
 from quorate.execute.native.program import native_program
-from quorate.model.codec import decode
-from quorate.model.tensors import Tensors
-from quorate.model.wheel_lock import WheelLock
-from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile, Workspace
+from quorate.model.locks.wheel_lock import WheelLock
+from quorate.model.runs.tensors import Tensors
+from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunFile, Workspace
+from quorate.model.serialization.codec import decode
 
 SCRIPT = "native_script.py"
 WHEELS = ("cbor2", "numpy", "onnxruntime")

@@ -20,12 +20,12 @@ from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
 from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES
-from quorate.model.codec import decode, encode
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.large_files import LocalFile
-from quorate.model.step_array import ELEMENTS_FOLDER, PLACEHOLDER
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
+from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_fault
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import KIB
-from quorate.model.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_fault
 from quorate.scripts.job_files import FoundFile, named_as, read_files
 from quorate.scripts.request import RunRequest
 

@@ -21,7 +21,7 @@ from quorate.errors import DiskFull, InvalidField, QuorateError, WorldError
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
 from quorate.files.private import ProcessLock, make_private_folder
 from quorate.files.user_cache import cache_folder
-from quorate.model.step_array import ELEMENTS_FOLDER
+from quorate.model.runs.step_array import ELEMENTS_FOLDER
 
 KEPT_S = 365 * 24 * 3600
 

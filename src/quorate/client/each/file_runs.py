@@ -36,7 +36,7 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES_PROTOCOL
 from quorate.home.config import home_folder
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB, MicroCredits
 
 ARRAY_FILES_MAX = 64

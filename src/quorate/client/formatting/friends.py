@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
-    from quorate.model.friends import FriendView
+    from quorate.model.market.friends import FriendView
 
 
 def friend_line(view: FriendView) -> str:

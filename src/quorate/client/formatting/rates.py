@@ -8,7 +8,7 @@ from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
     from quorate.model.offer import Prices
-    from quorate.model.views import OfferLine
+    from quorate.model.responses.views import OfferLine
 
 
 def rates(prices: Prices | OfferLine) -> str:

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from quorate import errors
 from quorate.client.formatting.units import printable, short, size
-from quorate.model.media_types import is_of_media
+from quorate.model.job_parts.media_types import is_of_media
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
 
 if TYPE_CHECKING:
     from quorate.client.records.draft_origin import Origin
     from quorate.client.results.array_elements import Element
     from quorate.model.job import JobLimits
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
 E = TypeVar("E", bound=errors.QuorateError)
 
@@ -68,7 +68,7 @@ class RunTerms(Protocol):
 
 def with_price(error: E, view: RunTerms) -> E:
     """Add to the error of a job what that job has cost. A run on this machine is free, and has no price."""
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
     if isinstance(view, JobView) and view.price_max_micro:
         error.failed_job = view.job
@@ -111,7 +111,7 @@ def failed(view: JobView, caps: JobLimits, log: bytes = b"") -> errors.JobError 
 def program_error(
     view: RunTerms, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b"", *, is_native: bool = False
 ) -> errors.JobFailed:
-    """The error for a program that failed. `outcome` is a word of `quorate.model.trap`."""
+    """The error for a program that failed. `outcome` is a word of `quorate.model.runs.trap`."""
     ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
     name, usual_fix = SIGNALS.get(exit_code - 128, ("", ""))
     if name:

@@ -21,7 +21,7 @@ from quorate.client.results.result_files import save_files
 from quorate.errors import InvalidField, JobError, QuorateError, WorldError
 from quorate.model.network import LIMITS_MAX
 from quorate.model.outcome import Receipt
-from quorate.model.views import JobView
+from quorate.model.responses.views import JobView
 
 R = TypeVar("R")
 

@@ -22,13 +22,13 @@ from quorate.errors import AboveCap, UnsentFiles
 from quorate.execute.runtimes.published import for_chunks
 from quorate.execute.starter_packing import STARTER
 from quorate.guest.chunks import pack_chunk
-from quorate.model.codec import decode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.network import LIMITS_MAX
-from quorate.model.run_settings import SETTINGS_FILE
+from quorate.model.responses.views import Quote
+from quorate.model.runs.run_settings import SETTINGS_FILE
+from quorate.model.runs.workspace import RunInput, Workspace
+from quorate.model.serialization.codec import decode
 from quorate.model.units import KIB, Digest
-from quorate.model.views import Quote
-from quorate.model.workspace import RunInput, Workspace
 from quorate.scripts.languages.python.file_needs import searched_calls
 
 CALL_HEADER_BYTES = 64

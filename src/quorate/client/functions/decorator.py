@@ -32,7 +32,7 @@ from quorate.errors import InvalidField, TooLarge, WrongArguments
 from quorate.guest.calling import CALLER_STATE, FUNCTION, PLAIN_VALUES
 from quorate.guest.values import NoPlainValue, pack
 from quorate.model.demands import ProofMethod
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.script import Script
 
 P = ParamSpec("P")

@@ -19,10 +19,10 @@ import msgspec
 from quorate.client.functions.options import FunctionOptions
 from quorate.crypto.digests import blob_digest
 from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER, join_starter
-from quorate.model.codec import decode, encode
-from quorate.model.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.workspace import RunFile, RunInput, Workspace
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
-from quorate.model.workspace import RunFile, RunInput, Workspace
 from quorate.scripts.languages.python.starter import starter_settings
 
 JOURNAL_SUFFIX = ".journal"

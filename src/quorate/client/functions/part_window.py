@@ -20,7 +20,7 @@ from quorate.client.functions.map_journal import JournalEntry
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S
 from quorate.client.results.result import Result
-from quorate.model.monitoring_views import ProviderView
+from quorate.model.responses.monitoring_views import ProviderView
 
 CHUNKS_MIN = 2
 PARTS_PER_COHORT, RUNNING_MAX = 2, 32

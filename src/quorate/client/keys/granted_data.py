@@ -11,9 +11,9 @@ from quorate.crypto.signing import Identity, RandomBytes, verify
 from quorate.crypto.vault import grant_key
 from quorate.crypto.wrapping import WRAP_OVERHEAD, WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
 from quorate.errors import BadCommitment, InvalidField, TooLarge
-from quorate.model.dataset import DataSet
-from quorate.model.grant import GRANT_DOMAIN, GRANTED_DATA_BYTES_MAX, GrantOrder
+from quorate.model.job_parts.dataset import DataSet
 from quorate.model.units import MIB, Digest, NodeId
+from quorate.model.users.grant import GRANT_DOMAIN, GRANTED_DATA_BYTES_MAX, GrantOrder
 
 _WRAP_BYTES = WRAP_OVERHEAD + KEY_BYTES
 

@@ -16,12 +16,12 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.vault import grant_key
 from quorate.crypto.wrapping import SealKey, WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
 from quorate.errors import BadCommitment, BadSeal, MissingKey, UnknownJob
-from quorate.model.codec import decode
-from quorate.model.grant import GRANTEE_DOMAIN, Grantee
 from quorate.model.job import Job
-from quorate.model.mpc_owners import has_owners
+from quorate.model.serialization.codec import decode
+from quorate.model.shares.mpc_owners import has_owners
 from quorate.model.submission import JobSecrets
 from quorate.model.units import Digest, JobId, NodeId
+from quorate.model.users.grant import GRANTEE_DOMAIN, Grantee
 from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 

@@ -52,10 +52,10 @@ from quorate.errors import (
 )
 from quorate.files.keys import read_secret, write_secret, write_secrets
 from quorate.files.private import ProcessLock, make_private_folder, replace_file, sync_folder
-from quorate.model.codec import Value, decode, encode
-from quorate.model.dataset import DataSet
 from quorate.model.job import JobLimits
+from quorate.model.job_parts.dataset import DataSet
 from quorate.model.network_membership import is_name
+from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.units import KIB, MIB, Bytes32, Digest, Hash, Job32, JobId, Node
 from quorate.privacy.tier import JobKeys
 

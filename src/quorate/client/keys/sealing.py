@@ -16,9 +16,9 @@ from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import Vault
 from quorate.errors import InvalidField
-from quorate.model.codec import encode
 from quorate.model.demands import Demands
 from quorate.model.job import NO_PRIORITY, Job, JobCore
+from quorate.model.serialization.codec import encode
 from quorate.model.submission import JobWraps, MemberWrap
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.privacy.sealed_programs import seal_module_keys

@@ -56,13 +56,13 @@ from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, choose_own_backend
 from quorate.files.user_notes import ProgressNote
-from quorate.model.dataset import BLOCK_BYTES, DATA_BYTES_MAX, DataFile, DataSet, chunk_count
 from quorate.model.job import JobCore
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import BLOCK_BYTES, DATA_BYTES_MAX, DataFile, DataSet, chunk_count
+from quorate.model.locks.source_lock import SourceLock
 from quorate.model.network import LIMITS_MAX
 from quorate.model.program import NATIVE
-from quorate.model.source_lock import SourceLock
-from quorate.model.trap import RunStatus, is_votable
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.trap import RunStatus, is_votable
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, Millis, NodeId
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from quorate.execute.pool.worker_count import slots_default
 from quorate.files.free_space import measure_free_bytes
 from quorate.model.job import JobLimits
 from quorate.model.network import LIMITS_MAX
+from quorate.model.runs.workspace import RUN_INPUT
 from quorate.model.units import LARGE_MEMORY_BYTES_MAX, MIB
-from quorate.model.workspace import RUN_INPUT
 
 
 def machine_memory_bytes(runs: int = 1) -> int:

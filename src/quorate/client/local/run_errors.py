@@ -11,7 +11,7 @@ from quorate.client.local.machine_limits import find_engine_caps, find_machine_c
 from quorate.client.results.array_elements import Element
 from quorate.errors import JobFailed
 from quorate.model.network import LIMITS_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 MORE_DISK = "free some disk space, or pass --out a directory on another disk"
 

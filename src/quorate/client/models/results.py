@@ -18,8 +18,8 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCommitment, JobFailed, MissingExtra, MissingKey, QuorateError, WrongResult
 from quorate.execute.engine import Execution, Limits, Task
 from quorate.model.outcome import Outcome
-from quorate.model.output import Output
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import JobId
 from quorate.privacy.sealed_programs import open_modules
 from quorate.privacy.tier import JobKeys

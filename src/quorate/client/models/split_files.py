@@ -20,7 +20,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import BudgetSpent, MissingKey, MissingTail, PolicyRefused, WrongKey
 from quorate.execute.models.split.worker_messages import Recovery, TailNeeds
 from quorate.files.keys import read_secret, write_secret
-from quorate.model.model_split import epsilon_text
+from quorate.model.job_parts.model_split import epsilon_text
 from quorate.model.units import MIB, Count, Digest, Hash, JobId
 
 BUDGET_MILLI = 1_000_000

@@ -9,10 +9,10 @@ from quorate.client.models.results import ModelResult, arrays_in
 from quorate.client.models.split_files import KeptSplit, OwnSplits
 from quorate.errors import MalformedBytes, MissingExtra, MissingTail, QuorateError
 from quorate.execute.models.task import RunModel
-from quorate.model.model_split import SplitTerms
-from quorate.model.output import Output
-from quorate.model.tensors import Tensors
-from quorate.model.trap import RunStatus
+from quorate.model.job_parts.model_split import SplitTerms
+from quorate.model.runs.output import Output
+from quorate.model.runs.tensors import Tensors
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import JobId
 
 TAIL_S = 120.0

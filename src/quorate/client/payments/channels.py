@@ -13,8 +13,8 @@ from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.sealing import Parties
 from quorate.client.payments.money import VALID_MS, checked_amount, order_of
 from quorate.errors import UnknownAccount
-from quorate.model.channel import ChannelView, OpenChannel
 from quorate.model.network_membership import ID_DIGITS_MIN
+from quorate.model.payments.channel import ChannelView, OpenChannel
 from quorate.model.units import DIGEST_BYTES, Millis, NodeId
 
 NAMED_MAX = 8

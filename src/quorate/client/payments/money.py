@@ -12,15 +12,15 @@ from quorate.client.api_client import ApiClient
 from quorate.client.draw_verifier import DrawVerifier
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
-from quorate.model.channel import OpenChannel
-from quorate.model.codec import encode, type_tag
-from quorate.model.grant import DID
-from quorate.model.money import MoneyOrder, Move
 from quorate.model.network_membership import is_name
+from quorate.model.payments.channel import OpenChannel
+from quorate.model.payments.money import MoneyOrder, Move
+from quorate.model.serialization.codec import encode, type_tag
 from quorate.model.units import AMOUNT_MAX, CLOCK_SKEW_MS_MAX, MicroCredits, NodeId
+from quorate.model.users.grant import DID
 
 if TYPE_CHECKING:
-    from quorate.model.service import ChangeService, OpenService
+    from quorate.model.services.service import ChangeService, OpenService
 
 VALID_MS = 2 * CLOCK_SKEW_MS_MAX
 """How long an order is valid. If its answer is lost, the user is in doubt for this long at most."""

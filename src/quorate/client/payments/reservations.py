@@ -26,7 +26,7 @@ from quorate.errors import (
 from quorate.market.amount_formatting import in_credits
 from quorate.market.reservations import require_bookable
 from quorate.model.buying import Buy, Hold
-from quorate.model.preemption import NOTICE_MS, ReservationOrder, ReservationView, ReservationWish
+from quorate.model.market.preemption import NOTICE_MS, ReservationOrder, ReservationView, ReservationWish
 from quorate.model.units import Millis
 
 

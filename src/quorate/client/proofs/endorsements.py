@@ -17,8 +17,8 @@ from quorate.client.proofs.openings import HexOf32Bytes, ProofOpening
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BadText, InvalidField, MissingKey
 from quorate.files.keys import read_secret
-from quorate.model.grant import did_of
-from quorate.model.identity import Suite
+from quorate.model.signing.identity import Suite
+from quorate.model.users.grant import did_of
 from quorate.texts.signed import read_signed, sign, signers_of
 from quorate.texts.strict_parsers import json_bytes, read_json, time_ms, time_text, typed
 

@@ -18,8 +18,8 @@ from quorate.language.binary import ArgumentKind, Export
 from quorate.language.host import Argument, Call
 from quorate.language.opcodes import CELL_MAX
 from quorate.language.proof_advice import JobAdvice
-from quorate.model.codec import encode
-from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.contracts.stark import StarkProof, StarkStatement
+from quorate.model.serialization.codec import encode
 from quorate.verify.stark import statements
 from quorate.verify.stark.provable_functions import find_export, require_provable
 from quorate.verify.stark.system import SALT_BYTES, Hidden, ProofTerms, shipped

@@ -26,8 +26,8 @@ from quorate.files.proof_files import PROOF_FILE_BYTES_MAX
 from quorate.files.saved_text import read_bytes
 from quorate.language.binary import Binary, address_of
 from quorate.language.opcodes import Trap
-from quorate.model.codec import VERSION, decode, entry_in
-from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.contracts.stark import StarkProof, StarkStatement
+from quorate.model.serialization.codec import VERSION, decode, entry_in
 from quorate.model.text_encodings import as_utf8
 from quorate.model.units import MIB, digest_named
 from quorate.verify.stark import statements

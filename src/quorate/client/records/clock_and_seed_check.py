@@ -11,7 +11,7 @@ from quorate.client.results.array_elements import Element
 from quorate.errors import BadScript
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import ImportantNote
-from quorate.model.step_array import ARRAY_FILE
+from quorate.model.runs.step_array import ARRAY_FILE
 
 NO_SECRET = "the script asked for secret random numbers, but they are no secret: whoever has its seed can compute them"
 _CLOCK = "the clock, which is simulated: durations are not real, and names or seeds from it may repeat"

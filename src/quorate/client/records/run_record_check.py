@@ -31,7 +31,7 @@ from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
-from quorate.model.workspace import FILES_MAX
+from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_fault
 from quorate.scripts.languages.latex.language import LATEX_PROGRAMS

@@ -9,10 +9,10 @@ from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id
 from quorate.errors import BadSignature
-from quorate.model.identity import KeyBundle
-from quorate.model.key_recovery import AccountKeys, KeysProof, KeysReplaced
 from quorate.model.network import Genesis
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest, NodeId
+from quorate.model.users.key_recovery import AccountKeys, KeysProof, KeysReplaced
 from quorate.receipt.events import verify_event
 
 

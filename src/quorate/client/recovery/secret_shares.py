@@ -14,8 +14,9 @@ from quorate.crypto.signing import Identity, RandomBytes
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, unwrap, wrap
 from quorate.errors import AboveCap, BadSeal, InvalidField, MissingKey, NotAllowed, TooFewSignatures, WrongKey
-from quorate.model.identity import DEFAULT_SUITE
-from quorate.model.key_recovery import (
+from quorate.model.signing.identity import DEFAULT_SUITE
+from quorate.model.units import Digest, NodeId
+from quorate.model.users.key_recovery import (
     NEW_KEYS_DOMAIN,
     RECOVERY_DOMAIN,
     SHARES_MAX,
@@ -26,7 +27,6 @@ from quorate.model.key_recovery import (
     RecoveryRequest,
     ReplaceKeys,
 )
-from quorate.model.units import Digest, NodeId
 
 VAULTS_MAX = 100
 """Of a first plan. Each recovery adds one."""

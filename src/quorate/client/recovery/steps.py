@@ -36,7 +36,9 @@ from quorate.crypto.wrapping import SealKey, seal_key_digest
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import replace_file, sync_folder
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.key_recovery import (
+from quorate.model.network import Genesis
+from quorate.model.units import DIGEST_BYTES, Millis, NodeId
+from quorate.model.users.key_recovery import (
     HOLDER_DOMAIN,
     REPLACEMENTS_MAX,
     AccountKeys,
@@ -46,8 +48,6 @@ from quorate.model.key_recovery import (
     RecoveryPlan,
     RecoveryRequest,
 )
-from quorate.model.network import Genesis
-from quorate.model.units import DIGEST_BYTES, Millis, NodeId
 
 RECOVERED_MARK = "recovered"
 

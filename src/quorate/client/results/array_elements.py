@@ -15,13 +15,11 @@ from msgspec.structs import replace
 from quorate.client.results.large_files import NO_SOURCE, LargeContent, LargeSource, ResultFiles, list_large_files
 from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
 from quorate.guest.starter import RECORD
-from quorate.model.codec import decode, encode
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
-from quorate.model.large_files import LARGE_RESULTS_FILE
-from quorate.model.output import ArrayInput, ArrayOutcome, ElementOutcome, Output
-from quorate.model.text_encodings import plain_bytes, utf8_blocks
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import (
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE
+from quorate.model.runs.output import ArrayInput, ArrayOutcome, ElementOutcome, Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import (
     FILES_MAX,
     RESUME_FILE,
     TEXT_MAX,
@@ -32,6 +30,8 @@ from quorate.model.workspace import (
     files_bytes,
     require_paths,
 )
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.text_encodings import plain_bytes, utf8_blocks
 
 
 class Given(NamedTuple):
@@ -50,7 +50,7 @@ class Given(NamedTuple):
 
 @dataclass(frozen=True)
 class Element:
-    """How the run of one element ended. `status` is a word of `quorate.model.trap`. `exit_code` is 0 if the program set
+    """How the run of one element ended. `status` is a word of `quorate.model.runs.trap`. `exit_code` is 0 if the program set
     none. `files` are the files that it made or changed, by their paths; a large one is read when it is looked up.
     `record` is what the starter of a script has noted."""
 

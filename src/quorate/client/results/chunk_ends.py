@@ -10,8 +10,8 @@ from quorate.client.results.array_elements import Element, element_of
 from quorate.errors import MalformedBytes
 from quorate.guest.chunks import ENDS
 from quorate.guest.values import unpack
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import RunFile, path_fault
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile, path_fault
 
 _STATUSES = frozenset(RunStatus)
 

@@ -1,6 +1,6 @@
 """The large files of a result, as the client sees them.
 
-A result names them by digest in one reserved file (`quorate.model.large_files`). Their content comes from a
+A result names them by digest in one reserved file (`quorate.model.runs.large_files`). Their content comes from a
 `LargeSource`: the folder of a run on this machine, or the user's node. `ResultFiles` presents both kinds of files as
 one mapping, so that no reader can overlook the large ones.
 """
@@ -20,11 +20,11 @@ from threading import Event
 from typing import BinaryIO, NamedTuple, Protocol, TypeAlias
 
 from quorate.errors import BadCommitment, InvalidField, MalformedBytes, ResultGone
-from quorate.model.codec import decode
-from quorate.model.dataset import CHUNK_BYTES, chunk_count
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.job_parts.dataset import CHUNK_BYTES, chunk_count
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.workspace import RunFile, require_paths
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
-from quorate.model.workspace import RunFile, require_paths
 
 COPY_BYTES = MIB
 

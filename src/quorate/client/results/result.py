@@ -18,13 +18,13 @@ from quorate.client.results.array_elements import Element, by_path, elements_of,
 from quorate.client.results.large_files import NO_SOURCE, LargeSource, list_large_files
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.files.local_paths import require_local
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import CallOutcome
+from quorate.model.contracts.contract_call import CallOutcome
+from quorate.model.contracts.stark import StarkStatement
 from quorate.model.demands import SIMULATED
-from quorate.model.large_files import LargeFiles
 from quorate.model.outcome import Delivered, Outcome
-from quorate.model.output import ArrayLog, ArrayOutcome, Log, Output
-from quorate.model.stark import StarkStatement
+from quorate.model.runs.large_files import LargeFiles
+from quorate.model.runs.output import ArrayLog, ArrayOutcome, Log, Output
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.privacy.tier import JobKeys, OutputPart
 from quorate.privacy.tiers import tier_of_keys

@@ -20,7 +20,7 @@ from quorate.client.blocking_methods import LoopThread
 from quorate.client.results.large_files import NodeSource
 from quorate.crypto.data_sealing import DataCipher, derive_result_key
 from quorate.errors import BadSeal, Interrupted, NoNetwork, NotFinished
-from quorate.model.large_files import LargeFiles
+from quorate.model.runs.large_files import LargeFiles
 from quorate.privacy.tier import JobKeys
 
 CHUNKS_AHEAD = 2

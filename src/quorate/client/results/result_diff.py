@@ -19,7 +19,7 @@ from quorate.files.file_formatting import printable
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.chunks import ENDS
 from quorate.guest.values import UnknownClass, unpack
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 LikelyCause = Literal["order", "digits", "time", "address", "binary", "memory", "fuel", "unknown"]

@@ -31,8 +31,8 @@ from quorate.files.file_formatting import printable
 from quorate.files.free_space import find_nearest_folder, measure_free_bytes
 from quorate.files.job_paths import name_of
 from quorate.files.replacement import open_replacement
-from quorate.model.large_files import LargeFile
-from quorate.model.workspace import FILES_MAX, require_paths
+from quorate.model.runs.large_files import LargeFile
+from quorate.model.runs.workspace import FILES_MAX, require_paths
 
 FOLDERS_MAX = 2 * FILES_MAX
 """A folder takes two bytes of a result, and some kilobytes of the disk."""

@@ -16,9 +16,9 @@ from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.chunks import ENDS
 from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
-from quorate.model.codec import decode
 from quorate.model.job import Job, JobCore
 from quorate.model.outcome import Delivered, Outcome, Receipt
+from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId, MicroCredits
 from quorate.privacy.tier import JobKeys
 from quorate.verify.split_votes import list_split_voters

@@ -37,11 +37,17 @@ from quorate.execute.models.task import InputRead, ReadInput
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.warm_workers.workers import WorkerStopped
 from quorate.home.config import home_folder
-from quorate.model.codec import encode
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.model_split import BOTTLENECK_VALUES_MAX, READABLE, RECOVERED_PERCENT_MAX, SplitTerms, epsilon_text
+from quorate.model.job_parts.model_split import (
+    BOTTLENECK_VALUES_MAX,
+    READABLE,
+    RECOVERED_PERCENT_MAX,
+    SplitTerms,
+    epsilon_text,
+)
 from quorate.model.program import Program
-from quorate.model.tensors import Tensor, Tensors
+from quorate.model.runs.tensors import Tensor, Tensors
+from quorate.model.serialization.codec import encode
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.privacy.tiers import tier_called
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.client.models.split_files import BUDGET_MILLI
 from quorate.execute.models.split.worker_messages import Recovery
-from quorate.model.model_split import RECOVERED_PERCENT_MAX, WEAK_EPSILON_MILLI, SplitTerms, epsilon_text
+from quorate.model.job_parts.model_split import RECOVERED_PERCENT_MAX, WEAK_EPSILON_MILLI, SplitTerms, epsilon_text
 
 WORDS_OF = {True: "the words", False: "the input's variance"}
 

@@ -12,8 +12,8 @@ from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, within_balance
 from quorate.errors import QuorateError
+from quorate.model.responses.views import Quote
 from quorate.model.units import NodeId
-from quorate.model.views import Quote
 
 PATIENCE_S = 5
 """A channel pays without the ledger, so a job does not wait for it long."""

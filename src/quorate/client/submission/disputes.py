@@ -19,13 +19,13 @@ from quorate.ledger.reputation import compute_next_score
 from quorate.market.amount_formatting import in_credits
 from quorate.market.juries import pledge_micro, undisclosed, without_wishes
 from quorate.market.slot_waits import SLOT_WAIT_MS, TRANSFER_MS, extend_transfer_ms
-from quorate.model.codec import decode, encode
 from quorate.model.demands import Timeouts
 from quorate.model.dispute import Case
 from quorate.model.job import DEFAULT_LIMITS, Job
+from quorate.model.market.score_feed import ScoreFeed
 from quorate.model.network import SCORE_AT_START, Genesis
 from quorate.model.program import TIER_LIMITS
-from quorate.model.score_feed import ScoreFeed
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.submission import Order, Submission
 from quorate.model.units import DAY_MS, JobId, MicroCredits, Millis
 

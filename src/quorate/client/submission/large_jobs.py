@@ -11,10 +11,10 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.crypto.data_sealing import uses_of
 from quorate.jobs.large_files import estimate_sealing_ms
-from quorate.model.codec import decode, encode
-from quorate.model.dataset import DataSet, DataUse
+from quorate.model.job_parts.dataset import DataSet, DataUse
+from quorate.model.runs.workspace import RunFile, RunInput
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import DIGEST_BYTES, ROUNDS_MAX, Digest, Millis
-from quorate.model.workspace import RunFile, RunInput
 
 
 def attach_data_set(draft: Draft, data: DataSet | None) -> Draft:

@@ -28,7 +28,7 @@ from quorate.errors import (
 from quorate.execute.kinds import kind_of
 from quorate.home.paths import is_local
 from quorate.model.job import JobLimits
-from quorate.model.resources import PLAIN
+from quorate.model.job_parts.resources import PLAIN
 from quorate.verify.methods import method_of
 
 OFFERED_WITHIN_S = 30

@@ -17,8 +17,8 @@ from quorate.client.submission.large_jobs import assume_data_set
 from quorate.crypto.digests import body_digest
 from quorate.market.placement import everyday_memory_bytes, hindrance, place, require_here
 from quorate.model.job import JobCore, JobLimits
+from quorate.model.responses.views import OwnMachine
 from quorate.model.units import Millis
-from quorate.model.views import OwnMachine
 from quorate.privacy.tier import SealedJob
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import OWN

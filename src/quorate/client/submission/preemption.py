@@ -29,11 +29,11 @@ from quorate.errors import (
     cause_and_fix,
 )
 from quorate.model.buying import STOPPABLE
-from quorate.model.codec import decode
-from quorate.model.output import ArrayInput
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import ArrayInput
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MicroCredits
-from quorate.model.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
 
 FRESH_STARTS_MAX = 5
 """How often in a row a job starts again after it was stopped without a new save."""

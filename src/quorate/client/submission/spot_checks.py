@@ -33,17 +33,17 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
 from quorate.execute.kinds import kind_of
 from quorate.market.placement import beyond_class, hindrance
-from quorate.model.codec import decode, encode
 from quorate.model.demands import OPERATORS_MAX
 from quorate.model.job import Job
-from quorate.model.large_files import LargeFiles
 from quorate.model.offer import FunctionOffer, Offer, build_engine
 from quorate.model.outcome import Receipt
-from quorate.model.output import ElementOutcome
 from quorate.model.program import Program
+from quorate.model.responses.views import JobView, Quote
+from quorate.model.runs.large_files import LargeFiles
+from quorate.model.runs.output import ElementOutcome
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, JobId, Millis
-from quorate.model.views import JobView, Quote
-from quorate.model.workspace import RunFile
 from quorate.privacy.sealed_programs import open_modules
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import OWN, method_named

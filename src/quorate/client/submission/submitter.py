@@ -57,11 +57,11 @@ from quorate.execute.kinds import is_revised
 from quorate.market.slot_waits import extend_transfer_ms
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
-from quorate.model.minimum_protocol import protocol_of
 from quorate.model.protocols import rules_among
+from quorate.model.responses.views import Ids, JobView, Quote
+from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
-from quorate.model.views import Ids, JobView, Quote
 from quorate.privacy.sealed_programs import count_sealable, seal_module
 from quorate.privacy.tier import JobKeys, SealedJob, Tier
 from quorate.privacy.tiers import tier_of
@@ -70,8 +70,8 @@ from quorate.verify.methods import method_of
 if TYPE_CHECKING:
     from quorate.client.data.datasets import DataProgress
     from quorate.client.policies import OwnPolicies
-    from quorate.model.dataset import DataSet
-    from quorate.model.large_files import LocalFile
+    from quorate.model.job_parts.dataset import DataSet
+    from quorate.model.runs.large_files import LocalFile
 
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB

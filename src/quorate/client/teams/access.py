@@ -18,7 +18,8 @@ from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.unset import UNSET, drop_unset
 from quorate.errors import InvalidField, TooFewCredits, UnknownAccess
 from quorate.market.amount_formatting import in_credits
-from quorate.model.access_views import (
+from quorate.model.network_membership import check_name, is_name
+from quorate.model.responses.access_views import (
     INVITATION_DAYS,
     NEWCOMER_MICRO,
     TOKEN_DAYS,
@@ -34,7 +35,6 @@ from quorate.model.access_views import (
     TokenOrder,
     TokenView,
 )
-from quorate.model.network_membership import check_name, is_name
 from quorate.model.units import NodeId
 
 T = TypeVar("T")

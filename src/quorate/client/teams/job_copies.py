@@ -31,13 +31,13 @@ from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER
 from quorate.files.job_paths import name_of
 from quorate.market.slot_waits import TRANSFER_MS, keeps_waiting_members
-from quorate.model.codec import decode, encode
-from quorate.model.environment_lock import EnvironmentLock
 from quorate.model.job import JobCore
-from quorate.model.run_settings import SETTINGS_FILE, FileTime, RunSettings
-from quorate.model.tensors import TENSORS
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import AMOUNT_MAX, MIB, MicroCredits, Millis
-from quorate.model.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of
 from quorate.scripts.languages.python.starter import starter_settings

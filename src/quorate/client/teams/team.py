@@ -22,11 +22,11 @@ from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.crypto.signing import verify
 from quorate.crypto.vault import grant_key
 from quorate.crypto.wrapping import unwrap, wrap
-from quorate.model.codec import decode
-from quorate.model.grant import GRANT_DAYS, GrantView, account_of, did_of
 from quorate.model.job import Job, JobCore
-from quorate.model.job_posts import COMMENT_CHARACTERS_MAX, POST_DOMAIN, JobPost, JobThread, PostKind, SignedPost
+from quorate.model.serialization.codec import decode
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, Millis, NodeId
+from quorate.model.users.grant import GRANT_DAYS, GrantView, account_of, did_of
+from quorate.model.users.job_posts import COMMENT_CHARACTERS_MAX, POST_DOMAIN, JobPost, JobThread, PostKind, SignedPost
 from quorate.privacy.sealed_programs import open_modules
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from quorate.client.keys.sealing import Parties
     from quorate.client.submission.submitter import ClientParts
     from quorate.client.teams.job_copies import OriginalJob
-    from quorate.model.views import JobView
+    from quorate.model.responses.views import JobView
 
 
 class PostView(msgspec.Struct, frozen=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.client.formatting.units import short
-from quorate.model.grant import DID
+from quorate.model.users.grant import DID
 
 if TYPE_CHECKING:
     from quorate.client.teams.team import PostView

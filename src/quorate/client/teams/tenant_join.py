@@ -22,9 +22,9 @@ from quorate.files.private import replace_file
 from quorate.home.config import home_folder, load_genesis
 from quorate.home.home_format import write_format
 from quorate.messaging.signed_transactions import own_registration
-from quorate.model.access import JoinTenant
-from quorate.model.access_views import SessionView
-from quorate.model.codec import encode
+from quorate.model.responses.access_views import SessionView
+from quorate.model.serialization.codec import encode
+from quorate.model.users.access import JoinTenant
 from quorate.node.deployment.member_keys import user_in
 
 ELSEWHERE = "join under an empty QUORATE_HOME"

@@ -8,9 +8,9 @@ from typing import cast, get_args
 
 from quorate.client.formatting.units import age, plural
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, done
-from quorate.model.access_views import TOKEN_DAYS, Quotas, QuotaUse, RoleName, TokenView
-from quorate.model.grant import did_of
+from quorate.model.responses.access_views import TOKEN_DAYS, Quotas, QuotaUse, RoleName, TokenView
 from quorate.model.units import DAY_MS
+from quorate.model.users.grant import did_of
 
 LOG_LINES, LOG_SHOWN = 200, 12
 SOON_MS = 3 * DAY_MS

@@ -12,11 +12,11 @@ from quorate.dashboard import job_labels, results
 from quorate.dashboard.page import Download, Headline, Page, PageRequest, done, if_allowed, sentence
 from quorate.files.file_formatting import some
 from quorate.files.proof_files import PROOF_SUFFIX
-from quorate.model.grant import DID, did_of
-from quorate.model.model_split import split_lines
-from quorate.model.mpc_owners import OWNERS_MEDIA
-from quorate.model.tensors import TENSORS
-from quorate.model.views import JobView
+from quorate.model.job_parts.model_split import split_lines
+from quorate.model.responses.views import JobView
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.shares.mpc_owners import OWNERS_MEDIA
+from quorate.model.users.grant import DID, did_of
 from quorate.privacy.tiers import tier_in_view
 from quorate.receipt.verify import STEPS, to_json
 from quorate.verify.methods import method_named

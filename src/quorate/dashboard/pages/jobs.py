@@ -12,7 +12,7 @@ from quorate.client.formatting.units import plural
 from quorate.dashboard import job_labels
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, done
 from quorate.errors import InvalidField
-from quorate.model.monitoring_views import Counts
+from quorate.model.responses.monitoring_views import Counts
 from quorate.model.units import DAY_MS, HOUR_MS
 
 ROWS = 25

@@ -8,8 +8,8 @@ from quorate.client.formatting.rates import rates
 from quorate.client.formatting.units import age, money, plural, short
 from quorate.dashboard.page import Care, Headline, Page, PageRequest
 from quorate.market.pricing import price
-from quorate.model.monitoring_views import ProviderList, ProviderView
 from quorate.model.offer import prices_of
+from quorate.model.responses.monitoring_views import ProviderList, ProviderView
 
 CARE_MAX = 5
 FUELS = {"Run of 1 billion": 10**9, "Run of 100 billion": 10**11}

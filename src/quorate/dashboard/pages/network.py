@@ -9,9 +9,9 @@ from quorate.client.formatting.units import duration, file_size, plural, short
 from quorate.dashboard import job_labels
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, Tone, done, if_allowed, sentence
 from quorate.dashboard.pages import jobs, market
-from quorate.model.monitoring_views import PeriodCount, ProviderList
-from quorate.model.node_problems import NodeProblem, describe_problem_code, select_unreported
-from quorate.model.views import LedgerView, NetworkView, NodeView
+from quorate.model.nodes.node_problems import NodeProblem, describe_problem_code, select_unreported
+from quorate.model.responses.monitoring_views import PeriodCount, ProviderList
+from quorate.model.responses.views import LedgerView, NetworkView, NodeView
 
 MINUTES = 60
 RUNNING_MAX = 5

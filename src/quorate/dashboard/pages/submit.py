@@ -13,8 +13,8 @@ from quorate.client.formatting.units import money
 from quorate.client.job_forms import draft_of
 from quorate.dashboard.page import Elsewhere, Headline, Page, PageRequest
 from quorate.errors import InvalidField, PolicyRefused, UnaffordableJob, UserError
+from quorate.model.responses.views import Quote
 from quorate.model.units import MicroCredits
-from quorate.model.views import Quote
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 

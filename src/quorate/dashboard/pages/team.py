@@ -15,7 +15,7 @@ from quorate.client.teams.team_formatting import SHARED, person
 from quorate.dashboard.page import UNSEEN, Elsewhere, Headline, Page, PageRequest, done
 from quorate.dashboard.pages import submit
 from quorate.errors import InvalidField, UserError
-from quorate.model.grant import GRANT_DAYS
+from quorate.model.users.grant import GRANT_DAYS
 
 EDITED_BYTES_MAX = 200_000
 

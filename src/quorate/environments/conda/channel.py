@@ -32,7 +32,7 @@ from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.execute.packages.retries import StatusError, call_with_retries, find_busy_address
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
-from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
+from quorate.model.locks.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
 from quorate.sockets.foreign_threads import wait_for_foreign_threads_at_exit
 
 SLOW_S = 1.5

@@ -16,7 +16,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each
 from quorate.execute.packages.conda import BIOCONDA_FIX, BIOCONDA_IS_OFF, locate_channel
 from quorate.files.file_formatting import some
-from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
+from quorate.model.locks.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
 
 _INSTALL_SCRIPT = r"(\./)?bin/\.[^/]+-(pre|post)-link\.sh"
 

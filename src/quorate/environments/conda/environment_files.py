@@ -14,7 +14,7 @@ from quorate.environments.conda.requirement import Requirement, parse_requiremen
 from quorate.environments.project_layout import is_conda_list
 from quorate.errors import InvalidField
 from quorate.files.saved_text import read_text
-from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE
+from quorate.model.locks.environment_lock import BIOCONDA, CONDA_FORGE
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
 

@@ -38,7 +38,7 @@ from quorate.execute.packages.conda import MIRROR_VARIABLE, locate_channel
 from quorate.files.file_formatting import plural, some
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import VersionNote
-from quorate.model.environment_lock import BIOCONDA, C_COMPILER, CONDA_FORGE
+from quorate.model.locks.environment_lock import BIOCONDA, C_COMPILER, CONDA_FORGE
 
 __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
 

@@ -6,9 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.execute.native.editions import NEWEST_EDITION
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
-from quorate.model.source_lock import PackageBuild, SourceLock
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.source_lock import PackageBuild, SourceLock
+from quorate.model.locks.wheel_lock import Wheel
 
 if TYPE_CHECKING:
     from quorate.environments.conda.interpreter_needs import InterpreterNeeds

@@ -13,7 +13,7 @@ from quorate.environments.conda.system_packages import is_system_package
 from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import Fix, MissingPackage
 from quorate.files.file_formatting import some
-from quorate.model.environment_lock import PYTHON_VERSIONS
+from quorate.model.locks.environment_lock import PYTHON_VERSIONS
 
 ALTERNATIVES_MAX = 12
 

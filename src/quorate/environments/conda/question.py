@@ -7,7 +7,7 @@ import msgspec
 from quorate.environments.conda.requirement import Requirement
 from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import Fix
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 
 
 class NamedChannels(msgspec.Struct, frozen=True):

@@ -10,7 +10,7 @@ from urllib.parse import quote
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.source_lock import SourceOrigin
+from quorate.model.locks.source_lock import SourceOrigin
 
 _BASE = "base compiler datasets graphics grDevices grid methods parallel splines stats stats4 tcltk tools utils"
 BASE_PACKAGES = frozenset(_BASE.split())

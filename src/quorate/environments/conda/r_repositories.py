@@ -34,7 +34,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.packages import source_archives
 from quorate.execute.packages.cache import for_each
 from quorate.files.user_cache import cache_folder
-from quorate.model.source_lock import SOURCE_BYTES_MAX
+from quorate.model.locks.source_lock import SOURCE_BYTES_MAX
 
 Verdict = Literal["same", "different", "unknown"]
 _Listing = dict[str, tuple[str, str]]

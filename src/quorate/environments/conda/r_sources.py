@@ -27,7 +27,7 @@ from quorate.execute.packages.file_store import PackageFiles
 from quorate.execute.packages.pip import BUSY, NO_ANSWER
 from quorate.execute.packages.source_archives import MIRROR_VARIABLES, NOT_FOUND, SourcePlace
 from quorate.files.user_cache import cache_folder
-from quorate.model.source_lock import ORIGIN_TITLES, SOURCE_BYTES_MAX, SourceArchive, SourceOrigin, make_source
+from quorate.model.locks.source_lock import ORIGIN_TITLES, SOURCE_BYTES_MAX, SourceArchive, SourceOrigin, make_source
 from quorate.model.units import MIB
 
 INDEX_BYTES_MAX = 64 * MIB

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from quorate.environments.conda.channel import Build, CondaForge
 from quorate.environments.conda.requirement import PYTHON, R_BASE
-from quorate.model.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
 
 OLDEST_R = "3.5"
 """conda-forge's older builds of R need libraries that only Anaconda's channel has."""

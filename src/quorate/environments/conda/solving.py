@@ -19,8 +19,8 @@ from quorate.environments.conda.system_packages import is_compiler, is_system_pa
 from quorate.environments.version_options import UnmetPin
 from quorate.errors import InvalidField, MissingPackage, WorldError
 from quorate.files.file_formatting import some
-from quorate.model.environment_lock import C_COMPILER, CONDA_FORGE
-from quorate.model.source_lock import is_r_package
+from quorate.model.locks.environment_lock import C_COMPILER, CONDA_FORGE
+from quorate.model.locks.source_lock import is_r_package
 
 _WITH_PYTHON_BINDINGS = ("glib", "glib-tools", "nlopt", "util-linux")
 """These libraries need Python only for their bindings and tools. They would add a whole Python to many R jobs."""

@@ -36,8 +36,8 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
-from quorate.model.environment_lock import CondaPackage
-from quorate.model.source_lock import BUILDS_MAX, ORIGIN_TITLES, PackageBuild, select_for_build
+from quorate.model.locks.environment_lock import CondaPackage
+from quorate.model.locks.source_lock import BUILDS_MAX, ORIGIN_TITLES, PackageBuild, select_for_build
 
 DOWNLOADS_AT_ONCE = 6
 CAUSES_MAX = 2

@@ -19,7 +19,7 @@ from quorate.environments.pure.package import COMPILED_FIX, CompiledPackage, Pac
 from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.script_source import parsed
-from quorate.model.workspace import path_fault
+from quorate.model.runs.workspace import path_fault
 
 _LIBRARY = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")
 _LEFT_OUT = re.compile(r"(^|/)__pycache__/|\.(pyc|pth|js\.map)$|-info/(INSTALLER|RECORD|REQUESTED|direct_url\.json)$")

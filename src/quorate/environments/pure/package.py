@@ -17,7 +17,7 @@ from packaging.version import InvalidVersion
 from quorate.errors import Fix, MissingPackage, TooLarge
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.workspace import FILES_MAX
+from quorate.model.runs.workspace import FILES_MAX
 
 COMPILED_FIX = "use a pure Python package or one that the runtime has, or --container"
 

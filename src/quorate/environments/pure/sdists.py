@@ -18,8 +18,8 @@ from quorate.environments.projects.address_variables import hide_variables
 from quorate.environments.projects.uv_settings import pip_options, uv_settings
 from quorate.environments.projects.uv_without_builds import join_requirements, run_uv
 from quorate.environments.pure.package import described
+from quorate.model.runs.workspace import path_fault
 from quorate.model.units import MIB
-from quorate.model.workspace import path_fault
 
 UNPACKED_BYTES_MAX = 64 * MIB
 _COMPILED = (".c", ".cc", ".cpp", ".pyx", ".rs", ".f", ".f90", ".go", ".so", ".pyd", ".dll", ".dylib", ".pth")

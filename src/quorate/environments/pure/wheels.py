@@ -36,7 +36,7 @@ from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.files.user_cache import cache_folder
-from quorate.model.workspace import path_fault
+from quorate.model.runs.workspace import path_fault
 
 PIP_S = 300
 _LIST = ("index", "versions", "-vv", "--ignore-requires-python")

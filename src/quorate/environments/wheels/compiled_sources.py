@@ -32,10 +32,10 @@ from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.install import install_root
 from quorate.execute.native.package_builds import BuildNote, BuildRecipe
 from quorate.execute.native.store import NativeStore
-from quorate.model.environment_lock import CondaPackage
-from quorate.model.source_lock import PackageBuild, SourceArchive, select_for_build
+from quorate.model.locks.environment_lock import CondaPackage
+from quorate.model.locks.source_lock import PackageBuild, SourceArchive, select_for_build
+from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import Wheel
 
 _FAULTS = (OSError, EOFError, RuntimeError, ValueError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
 _METADATA = re.compile(r"lib/python[\d.]+/site-packages/[^/]+\.dist-info/METADATA")

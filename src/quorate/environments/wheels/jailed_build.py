@@ -12,9 +12,9 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import PLAIN
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
 from quorate.model.units import MIB
-from quorate.model.workspace import RunFile
 
 LIMITS = Limits(memory_bytes=1024 * MIB, fuel=FUEL_MAX, run_ms=120_000, output_bytes=64 * MIB)
 _BUILD = b"""

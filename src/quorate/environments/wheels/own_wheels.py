@@ -34,7 +34,7 @@ from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ImportantNote
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import DEPENDENCIES_MAX
-from quorate.model.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_fault
 
 SHEBANG = b"#!/usr/bin/env python3"
 _FOR_PEOPLE = re.compile(r"(share/(man|doc|jupyter|applications|icons)|etc/jupyter|man)/|(LICEN[CS]E|README)[^/]*$")

@@ -20,7 +20,7 @@ from quorate.environments.wheels.catalog import PAGES_AT_ONCE, Catalog, IndexFil
 from quorate.environments.wheels.declared_packages import DeclaredPackages, Hashes
 from quorate.environments.wheels.uv import NO_RANK, FoundWheel, file_name_in, local_wheel, minor_of, rank_of
 from quorate.errors import InvalidField
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.wheel_lock import Wheel
 
 _COMPILED_FOR_LINUX = re.compile(r"linux\w*_x86_64\.whl$")
 

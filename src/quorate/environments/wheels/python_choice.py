@@ -21,7 +21,7 @@ from quorate.errors import Fix
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.files.script_source import PYTHON_2_FIX
 from quorate.files.user_notes import VersionNote
-from quorate.model.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
 
 USABLE_SINCE = {
     "3.6": "2017-03-01",

@@ -30,7 +30,7 @@ from quorate.execute.native import host_requirements
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
-from quorate.model.workspace import FILES_MAX, path_fault
+from quorate.model.runs.workspace import FILES_MAX, path_fault
 
 SETUPTOOLS = "70.3.0"
 """It builds wheels without further packages, and still has the commands that old scripts extend."""

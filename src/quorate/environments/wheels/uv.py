@@ -38,7 +38,7 @@ from quorate.execute.native.rootfs import PYTHON_VERSION, root_packages
 from quorate.execute.native.wheel_tags import supported_tags
 from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.files.user_cache import cache_folder
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.wheel_lock import Wheel
 
 NO_RANK = 10**6
 _COMPILE = (

@@ -25,7 +25,7 @@ from quorate.execute.engine import Batch, Execution, Glimpse, Task
 from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.offer import ON_RAY
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 log = logging.getLogger("quorate.node")
 

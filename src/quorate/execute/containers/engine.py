@@ -47,11 +47,11 @@ from quorate.files.free_space import measure_free_bytes
 from quorate.files.shared_folders import is_shared
 from quorate.files.user_cache import cache_folder, forbids_execution
 from quorate.files.user_notes import ProgressNote
-from quorate.model.dataset import block_count
+from quorate.model.job_parts.dataset import block_count
 from quorate.model.program import CONTAINER, PINNED_CONTAINER
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.model.units import MIB
-from quorate.model.workspace import NO_WORKSPACE
 
 NEEDS_LINUX = "containers need Linux on x86-64 or aarch64"
 STARTED_S = 1_700_000_000

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, TypeAlias
 from quorate.errors import InvalidField
 from quorate.execute.containers import archive
 from quorate.execute.containers.archive import FIELD, SavedImage
-from quorate.model.workspace import NAME_BYTES_MAX, PATH_BYTES_MAX
+from quorate.model.runs.workspace import NAME_BYTES_MAX, PATH_BYTES_MAX
 
 WORK = "work"
 MOUNTED = ("dev", "proc", "tmp", WORK)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.execute.engine import Task
-from quorate.model.dataset import DataBytes
+from quorate.model.job_parts.dataset import DataBytes
 from quorate.model.units import MIB, Hash
 
 IN_WORKDIR = "workdir"

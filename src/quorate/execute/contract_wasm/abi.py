@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from quorate.execute.wasm.sections import FunctionType
 from quorate.language.opcodes import Op, Trap
-from quorate.model.contract import FunctionSignature
+from quorate.model.contracts.contract import FunctionSignature
 
 SECTION: Final = "quorate.contract"
 MODULE: Final = "mehr"

@@ -13,9 +13,9 @@ from quorate.execute.engine import WASM_PAGE_BYTES
 from quorate.execute.wasm.compile_limits import CONTRACTS, inspect
 from quorate.execute.wasm.sections import START, FunctionType, Import, Outline, sections_of
 from quorate.language.binary import RESULTS_MAX
-from quorate.model.codec import decode, encode
-from quorate.model.contract import Contract, FunctionSignature
-from quorate.model.contract_declaration import Declaration
+from quorate.model.contracts.contract import Contract, FunctionSignature
+from quorate.model.contracts.contract_declaration import Declaration
+from quorate.model.serialization.codec import decode, encode
 
 FIX: Final = "build the contract again from its source"
 

@@ -21,9 +21,16 @@ from quorate.execute.wasm.sections import FunctionType, Outline, Reader
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 from quorate.language.state import ContractState
 from quorate.language.translate.writer import I32, I64, W, WasmCode, uleb
-from quorate.model.contract import CONTRACT_STATE_MAX, FUNCTIONS_MAX, NAME, PARAMETERS_MAX, FunctionSignature, Parameter
-from quorate.model.contract_call import ARGUMENT_BYTES_MAX
-from quorate.model.contract_declaration import SCHEDULE, Declaration
+from quorate.model.contracts.contract import (
+    CONTRACT_STATE_MAX,
+    FUNCTIONS_MAX,
+    NAME,
+    PARAMETERS_MAX,
+    FunctionSignature,
+    Parameter,
+)
+from quorate.model.contracts.contract_call import ARGUMENT_BYTES_MAX
+from quorate.model.contracts.contract_declaration import SCHEDULE, Declaration
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import KIB, Digest
 

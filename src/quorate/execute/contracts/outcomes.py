@@ -13,8 +13,7 @@ from quorate.errors import InvalidField, MalformedBytes, PeerError, WrongArgumen
 from quorate.language import host
 from quorate.language.opcodes import Trap
 from quorate.language.state import ContractState
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import (
+from quorate.model.contracts.contract_call import (
     Balance,
     CallArgument,
     CallArguments,
@@ -24,7 +23,8 @@ from quorate.model.contract_call import (
     ContractTransfer,
     StateChange,
 )
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, MicroCredits
 
 STATUSES: Final = {

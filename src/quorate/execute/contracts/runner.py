@@ -25,9 +25,9 @@ from quorate.execute.wasm.wasmtime_engine import HostFault
 from quorate.language.binary import MAGIC, declared_memory
 from quorate.language.host import Call, CallEnd, Context, EngineFault
 from quorate.language.state import ContractState
-from quorate.model.codec import decode
-from quorate.model.contract_call import CallWorld
-from quorate.model.trap import RunStatus
+from quorate.model.contracts.contract_call import CallWorld
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
 
 CYCLES_MOST: Final = (1 << 63) - 1

@@ -20,7 +20,7 @@ from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.warm_workers.lane import lane_command, start_in_lane
 from quorate.execute.warm_workers.templates import KILLED_FIX, Template
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 SOURCE, MODEL = "/source", "/model"
 NOTED_DIGEST = ".digest"

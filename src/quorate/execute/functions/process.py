@@ -28,7 +28,7 @@ from quorate.execute.functions.task import API, CallFunction, FunctionLoaded, Lo
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.warm_workers.forking import become_worker, fork_on_demand, has_streams
 from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, live, locked_in
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 SAID_MAX = 200
 WALLED = "the program tried to open a file or a socket, or to start a process; its function must do that in load"

@@ -37,8 +37,8 @@ from quorate.execute.warm_workers.process import WarmWorkerEnded
 from quorate.execute.warm_workers.templates import KILLED_FIX, LOAD_S, ONE_THREAD, Template, Templates
 from quorate.execute.warm_workers.workers import WarmWorker, WorkerKey, WorkerStopped
 from quorate.model.offer import GPU_JAIL, build_engine
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import files_bytes
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import files_bytes
 
 COMMAND = (sys.executable, "-s", "-P", "-B", "-m", PROCESS)
 """Not -I, which would ignore PYTHONHASHSEED. The order of a set may show in what members vote on."""

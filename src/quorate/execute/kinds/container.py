@@ -19,7 +19,7 @@ from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
-from quorate.model.workspace import RUN_INPUT
+from quorate.model.runs.workspace import RUN_INPUT
 
 KERNEL = (
     "The program is a container. It runs on the provider's own kernel, and the kernel is the wall: a fault in it could "

@@ -13,15 +13,15 @@ from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.engine import CONTRACT, PURE, Execution, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, Guest, KnownProgram, ProgramKind
 from quorate.language.state import ContractState
-from quorate.model.codec import decode, encode
-from quorate.model.contract import ID_BYTES
-from quorate.model.contract_call import CallOutcome, ContractCall
+from quorate.model.contracts.contract import ID_BYTES
+from quorate.model.contracts.contract_call import CallOutcome, ContractCall
 from quorate.model.job import JobCore
 from quorate.model.program import Program
-from quorate.model.sentence_wording import Wording
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RUN_INPUT
+from quorate.model.sentences.sentence_wording import Wording
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, MicroCredits
-from quorate.model.workspace import RUN_INPUT
 
 CALL_OUTPUT_BYTES_MIN = 1024
 """The least output limit of a call: enough to say how it failed."""

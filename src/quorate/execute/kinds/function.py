@@ -10,9 +10,9 @@ from quorate.errors import ContradictoryOptions, InexactFunction, InvalidField
 from quorate.execute.engine import PURE, Task
 from quorate.execute.kind import Guest, ProgramKind
 from quorate.model.job import JobCore
-from quorate.model.output import ElementOutcome
+from quorate.model.job_parts.resources import Resources
 from quorate.model.program import FUNCTION, REPEATABLE, Program
-from quorate.model.resources import Resources
+from quorate.model.runs.output import ElementOutcome
 
 NAMED = "The program is a function that its provider has installed. Name and build are that provider's word."
 METERED = (

@@ -12,8 +12,8 @@ from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.models.task import MODEL, ModelTask
 from quorate.model.job import JobCore
 from quorate.model.program import Program
-from quorate.model.sentence_wording import SHOWN
-from quorate.model.tensors import TENSORS
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.sentences.sentence_wording import SHOWN
 
 OPEN = SHOWN["unsealed_model"]
 TIME = "A model is billed by the processor time that its provider reports."

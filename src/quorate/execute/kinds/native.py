@@ -12,11 +12,11 @@ from quorate.execute.engine import COMMAND, OUTPUT_BYTES_MAX, Task
 from quorate.execute.kind import Guest, ProgramKind
 from quorate.execute.sandbox.command import LAYERS
 from quorate.model.job import JobCore
+from quorate.model.locks.wheel_lock import is_wheel
 from quorate.model.program import GIVEN, NATIVE, Program
-from quorate.model.sentence_wording import SHOWN
-from quorate.model.tensors import TENSORS
-from quorate.model.wheel_lock import is_wheel
-from quorate.model.workspace import RUN_INPUT, RunFile
+from quorate.model.runs.tensors import TENSORS
+from quorate.model.runs.workspace import RUN_INPUT, RunFile
+from quorate.model.sentences.sentence_wording import SHOWN
 
 
 class NativeKind(ProgramKind):

@@ -9,10 +9,10 @@ import msgspec
 from quorate.errors import BadPlan, ContradictoryOptions
 from quorate.execute.engine import PURE, Task
 from quorate.execute.kind import Guest, ProgramKind
-from quorate.model.codec import decode
 from quorate.model.job import JobCore
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.program import Program
+from quorate.model.serialization.codec import decode
 
 
 class PlanKind(ProgramKind):
@@ -53,7 +53,7 @@ class PlanKind(ProgramKind):
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """A member checks the plan itself: the requester's node may have left that out, or priced another one."""
         from quorate.execute.parties.task import PartyTask
-        from quorate.model.mpc_owners import plan_in
+        from quorate.model.shares.mpc_owners import plan_in
         from quorate.mpc.plans.checker import check
         from quorate.mpc.plans.cost import cost_of
 

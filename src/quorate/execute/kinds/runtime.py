@@ -13,8 +13,8 @@ from quorate.execute.kind import Guest, KnownProgram, ProgramKind
 from quorate.execute.runtimes.published import SCRIPT_ENTRY, runtime_of
 from quorate.model.job import JobCore
 from quorate.model.program import GIVEN, RUNTIME, Program
-from quorate.model.sentence_wording import Wording
-from quorate.model.workspace import RUN_INPUT
+from quorate.model.runs.workspace import RUN_INPUT
+from quorate.model.sentences.sentence_wording import Wording
 
 
 class RuntimeKind(ProgramKind):

@@ -23,8 +23,8 @@ from quorate.execute.pool.folder_lock import FolderLock
 from quorate.execute.runtimes.folder import find_runtimes_folder
 from quorate.files.file_formatting import printable
 from quorate.files.user_notes import ProgressNote
+from quorate.model.runs.workspace import path_fault
 from quorate.model.units import MIB
-from quorate.model.workspace import path_fault
 
 SLOWDOWN = 200
 """Emulation is seldom this slow, but it must not turn a right result into one that ran out of time."""

@@ -29,7 +29,7 @@ from quorate.execute.packages import debian
 from quorate.execute.packages.cache import for_each, in_thread
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.execute.packages.original_file import OriginalFile
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 
 KERNEL, ROOT = "kernel", "root.cpio"
 KERNEL_FILE = debian.DebianFile(

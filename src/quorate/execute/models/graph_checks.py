@@ -15,7 +15,7 @@ from google.protobuf.message import DecodeError, Message
 
 from quorate.errors import ExternalWeights, MissingExtra, NotAModel, UnsupportedOperator
 from quorate.execute.models.signature import ModelOutline, ModelPort
-from quorate.model.tensors import NUMBER_BYTES, TENSORS_MAX
+from quorate.model.runs.tensors import NUMBER_BYTES, TENSORS_MAX
 
 DOMAINS = ("", "ai.onnx", "ai.onnx.ml")
 VENDOR = ("com.microsoft", "com.ms.")

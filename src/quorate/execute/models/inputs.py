@@ -15,8 +15,8 @@ from quorate.execute.models.numpy_arrays import tensors_of, unpacked_arrays
 from quorate.execute.models.signature import ModelOutline
 from quorate.execute.models.task import InputRead, ReadInput
 from quorate.execute.models.tokenizer import TextReader
-from quorate.model.codec import encode
-from quorate.model.tensors import Tensors
+from quorate.model.runs.tensors import Tensors
+from quorate.model.serialization.codec import encode
 from quorate.model.text_encodings import as_utf8
 
 NPY, NPZ = b"\x93NUMPY", b"PK\3\4"

@@ -8,8 +8,8 @@ from typing import Any, TypeAlias
 import numpy as np
 
 from quorate.errors import TooLarge, WrongTensor
-from quorate.model.codec import decode, encode
-from quorate.model.tensors import AXES_MAX, NAME_MAX, NUMBER_BYTES, TENSORS_MAX, Tensor, Tensors
+from quorate.model.runs.tensors import AXES_MAX, NAME_MAX, NUMBER_BYTES, TENSORS_MAX, Tensor, Tensors
+from quorate.model.serialization.codec import decode, encode
 
 NamedArrays: TypeAlias = Mapping[str, Any]
 _FRAME_BYTES = 4 * NAME_MAX + 5 * AXES_MAX + 128

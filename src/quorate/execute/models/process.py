@@ -14,9 +14,9 @@ from quorate.execute.models.split.worker_messages import SplitOrder
 from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, live, locked_in
-from quorate.model.codec import decode
-from quorate.model.tensors import Tensors
-from quorate.model.trap import RunStatus
+from quorate.model.runs.tensors import Tensors
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 
 if TYPE_CHECKING:
     from quorate.execute.models.onnxruntime_session import ModelSession

@@ -18,8 +18,8 @@ from quorate.execute.models.task import ModelTask
 from quorate.execute.models.workers import PACKAGES, ModelWorker, require_packages
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.warm_workers.workers import WorkerKey
-from quorate.model.codec import encode
-from quorate.model.tensors import Tensor, Tensors
+from quorate.model.runs.tensors import Tensor, Tensors
+from quorate.model.serialization.codec import encode
 
 TESTED_FILES = ("models/*.py", "warm_workers/*.py", "child_process.py", "parent_channel.py")
 SQUARE = bytes.fromhex(

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import msgspec
 
 from quorate.errors import WrongTensor
-from quorate.model.tensors import Tensor
+from quorate.model.runs.tensors import Tensor
 
 
 class ModelPort(msgspec.Struct, frozen=True):

@@ -13,7 +13,7 @@ from quorate.execute.models.signature import ModelOutline
 from quorate.execute.models.task import LoadModel, ModelLoaded, ModelTask, RunModel
 from quorate.execute.warm_workers.process import WarmWorkerEnded
 from quorate.execute.warm_workers.workers import LOAD_S, WarmWorker, WorkerStopped
-from quorate.model.trap import LATE, RunStatus
+from quorate.model.runs.trap import LATE, RunStatus
 
 PACKAGES = ("numpy", "onnx", "onnxruntime", "tokenizers")
 

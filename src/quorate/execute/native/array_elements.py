@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from quorate.crypto.digests import digest
 from quorate.execute.engine import Task
 from quorate.files.job_paths import OUTSIDE
-from quorate.model.large_files import LargeFile
-from quorate.model.step_array import PLACEHOLDER, StepArray
+from quorate.model.runs.large_files import LargeFile
+from quorate.model.runs.step_array import PLACEHOLDER, StepArray
 
 PRINTED_FILE = "printed-output.txt"
 SEED_VARIABLE = "SLURM_ARRAY_TASK_ID"

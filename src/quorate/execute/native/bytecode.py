@@ -29,7 +29,7 @@ from quorate.execute.native.wheel_trees import LIMITS, TREE, normalise
 from quorate.execute.packages.cache import in_thread
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 SHIM_EDITION = SECOND_EDITION.number
 """All editions share the bytecode of a package, so it is always compiled under the same shim."""

@@ -12,11 +12,11 @@ from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
 from quorate.execute.native.edition_starter import IMAGE, edition_starter, settings_of
 from quorate.execute.native.editions import SECOND_EDITION, Edition, require_edition
 from quorate.execute.sandbox.command import JailCommand, JailMount
-from quorate.model.codec import decode
-from quorate.model.environment_lock import PYTHON_2_VERSION, EnvironmentLock
-from quorate.model.run_settings import SETTINGS_FILE
-from quorate.model.source_lock import decode_lock
-from quorate.model.wheel_lock import WheelLock
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION, EnvironmentLock
+from quorate.model.locks.source_lock import decode_lock
+from quorate.model.locks.wheel_lock import WheelLock
+from quorate.model.runs.run_settings import SETTINGS_FILE
+from quorate.model.serialization.codec import decode
 
 PYTHON = "/usr/bin/python3"
 FOLDER = "/.job"

@@ -30,8 +30,8 @@ from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.worker_jail import NOBODY
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
-from quorate.model.dataset import DataSet, block_count
-from quorate.model.large_files import LocalFile
+from quorate.model.job_parts.dataset import DataSet, block_count
+from quorate.model.runs.large_files import LocalFile
 
 LINGER_S = 1.0
 """The next element of an array finds the files still there."""

@@ -16,9 +16,9 @@ from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.execute.starter_packing import StarterSources, join_loader, plain_sources
 from quorate.guest.starter import OWN_FILE
-from quorate.model.codec import decode
-from quorate.model.run_settings import SETTINGS_FILE, RunSettings, Step
-from quorate.model.workspace import RunFile, Workspace
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings, Step
+from quorate.model.runs.workspace import RunFile, Workspace
+from quorate.model.serialization.codec import decode
 
 IMAGE = "/dev/job/starter"
 COMPILED_MODULES = (

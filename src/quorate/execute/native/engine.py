@@ -42,13 +42,13 @@ from quorate.execute.sandbox.engine import SandboxEngine
 from quorate.execute.sandbox.install import diagnose_uninstalled_backend
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import NOBODY
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.large_files import LargeFile
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.source_lock import SourceLock
+from quorate.model.locks.wheel_lock import WheelLock
 from quorate.model.program import NATIVE
-from quorate.model.source_lock import SourceLock
-from quorate.model.trap import FAILURES, RunStatus
+from quorate.model.runs.large_files import LargeFile
+from quorate.model.runs.trap import FAILURES, RunStatus
 from quorate.model.units import DIGEST_BYTES, MIB
-from quorate.model.wheel_lock import WheelLock
 
 log = logging.getLogger("quorate.node")
 

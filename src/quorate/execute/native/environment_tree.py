@@ -14,7 +14,7 @@ from quorate.errors import InvalidField
 from quorate.execute.native.jailed_local import ANY_SITE
 from quorate.execute.native.wheel_trees import normalise
 from quorate.execute.packages.file_store import PinnedPackage
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.wheel_lock import Wheel
 
 ENTRIES_MAX = 1_000_000
 BYTECODE_FOLDER = "__pycache__"

@@ -30,7 +30,7 @@ from quorate.execute.runtimes.published import published
 from quorate.execute.sandbox.backend import diagnose_backend
 from quorate.execute.sandbox.install import BACKEND_PACKAGES, OFFLINE_FIX, discard_damaged_backend, install_backend
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.units import MIB
 
 ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)

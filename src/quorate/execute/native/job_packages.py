@@ -31,10 +31,10 @@ from quorate.execute.native.wheel_trees import TREE, link_trees, prepare
 from quorate.execute.packages.cache import CacheRecord, for_each, in_thread, limit_bytes, side_by_side
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage, sort_largest_first
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.codec import encode
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel
+from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import Wheel
 
 RECIPE = 1
 """Part of the names of the trees for /usr/local. Released editions run in them, so another layout needs another number

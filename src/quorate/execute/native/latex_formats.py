@@ -17,7 +17,7 @@ from quorate.execute.packages.cache import in_thread
 from quorate.execute.packages.debian import list_texlive
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.units import MIB
 
 SCRIPT = Path(jailed_latex.__file__)

@@ -16,7 +16,7 @@ from quorate.execute.child_process import PYTHON
 from quorate.execute.sandbox import local_mounts
 from quorate.execute.worker_jail import NOBODY
 from quorate.files.private import world_error
-from quorate.model.large_files import LocalFile
+from quorate.model.runs.large_files import LocalFile
 
 MOUNTS_MAX = 4096
 """The kernel allows 100,000 mounts in a namespace, and a jail needs each several times and compares all pairs."""

@@ -21,9 +21,9 @@ from quorate.execute.packages.cache import CacheRecord
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, PinnedPackage
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import Wheel
 
 ZSTD_WHEEL = Wheel(
     "backports_zstd-1.9.0-cp313-cp313-manylinux2014_x86_64.manylinux_2_17_x86_64.manylinux_2_28_x86_64.whl",

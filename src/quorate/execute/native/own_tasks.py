@@ -8,12 +8,12 @@ from quorate.crypto.digests import blob_digest
 from quorate.execute.determinism.pinning import FOLDER
 from quorate.execute.engine import FUEL_MAX, Limits, Task
 from quorate.execute.native.editions import SECOND_EDITION
-from quorate.model.codec import encode
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.program import NATIVE
-from quorate.model.run_settings import SETTINGS_FILE, RunSettings, Step
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings, Step
+from quorate.model.runs.workspace import RunFile, Workspace
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Millis
-from quorate.model.workspace import RunFile, Workspace
 
 CLOCK_MS = Millis(1_700_000_000_000)
 _PROCESSOR_SCRIPT = b"""import ctypes

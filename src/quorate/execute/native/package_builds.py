@@ -26,13 +26,13 @@ from quorate.execute.packages.cache import CacheRecord, in_thread
 from quorate.execute.packages.file_store import PackageFiles, PackageSource, entry_name
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.user_notes import ProgressNote
-from quorate.model.codec import encode
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
-from quorate.model.large_files import LocalFile
-from quorate.model.source_lock import SourceArchive, SourceLock, select_for_build
-from quorate.model.trap import RunStatus
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.source_lock import SourceArchive, SourceLock, select_for_build
+from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.codec import encode
 from quorate.model.units import HOUR_MS, MIB
-from quorate.model.workspace import RunFile
 
 LIMITS = Limits(memory_bytes=4096 * MIB, fuel=FUEL_MAX, run_ms=HOUR_MS, output_bytes=1024 * MIB, allows_large=True)
 """A build can see its memory and its one core, so they are the same on all machines."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes
 from quorate.execute.native.editions import FIRST_EDITION, Edition
-from quorate.model.codec import decode, encode
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.source_lock import decode_lock
+from quorate.model.locks.wheel_lock import WheelLock
 from quorate.model.program import GIVEN, NATIVE, Program
-from quorate.model.source_lock import decode_lock
-from quorate.model.wheel_lock import WheelLock
+from quorate.model.serialization.codec import decode, encode
 
 NO_WHEELS = WheelLock(wheels=())
 NO_PACKAGES = EnvironmentLock(conda=(), wheels=())

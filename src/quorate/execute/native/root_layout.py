@@ -12,7 +12,7 @@ from pathlib import Path
 
 from quorate.execute.native.conda_unpack import Layout, Tree, unpack
 from quorate.execute.packages.file_store import PackageFiles, PinnedPackage, sort_largest_first
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 
 SYSROOT = "x86_64-conda-linux-gnu/sysroot/"
 OF_GLIBC = re.compile(r"lib64/.*|usr/lib64/(gconv|locale/C\.utf8)/.*|usr/bin/(getconf|ldd|locale)")

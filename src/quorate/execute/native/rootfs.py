@@ -7,8 +7,8 @@ import hashlib
 import tomllib
 from pathlib import Path
 
-from quorate.model.environment_lock import CondaPackage
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.environment_lock import CondaPackage
+from quorate.model.locks.wheel_lock import Wheel
 
 PYTHON_VERSION = "3.13"
 RECIPE = 1

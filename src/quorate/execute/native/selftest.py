@@ -14,7 +14,7 @@ from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.selftest import probe_traced_walls, probe_walls
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.selftest_cache import circumstances, has_passed, note_pass, pass_note
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 LOST_FILES = "the runtime has lost files, as after a cleaning of the cache; fix: quorate runtime add native"

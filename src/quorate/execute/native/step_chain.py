@@ -29,8 +29,7 @@ from quorate.execute.native.editions import SECOND_EDITION, require_edition
 from quorate.files.job_paths import JobFolders
 from quorate.guest.starter import RECORD
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.codec import decode, encode
-from quorate.model.large_files import (
+from quorate.model.runs.large_files import (
     INLINE_TOTAL_BYTES_MAX,
     LARGE_RESULTS_FILE,
     LargeFile,
@@ -38,10 +37,18 @@ from quorate.model.large_files import (
     LocalFile,
     select_large_paths,
 )
-from quorate.model.run_settings import CLOCK_MS_MAX, SEPARATE_STEPS_FILE, SETTINGS_FILE, FileTime, RunSettings, Step
-from quorate.model.step_array import ARRAY_FILE, ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray, decode_array
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import FILES_MAX, RunFile, files_bytes, path_fault, require_paths
+from quorate.model.runs.run_settings import (
+    CLOCK_MS_MAX,
+    SEPARATE_STEPS_FILE,
+    SETTINGS_FILE,
+    FileTime,
+    RunSettings,
+    Step,
+)
+from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray, decode_array
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_fault, require_paths
+from quorate.model.serialization.codec import decode, encode
 
 STEP_INTERVAL_MS = 60_000
 """Each step's clock starts so much later than the one before, so that files named by the time do not collide."""

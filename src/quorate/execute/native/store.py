@@ -43,9 +43,9 @@ from quorate.execute.sandbox.backend import diagnose_backend
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.install import has_backend_lost_files
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.source_lock import SourceLock
-from quorate.model.wheel_lock import Wheel, WheelLock
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.source_lock import SourceLock
+from quorate.model.locks.wheel_lock import Wheel, WheelLock
 
 OVERWRITTEN_NOTE = "files in Quorate's cache were overwritten, so they are being restored"
 _UNPACKED_TIMES_S = (FILE_TIME_S, PACKAGE_TIME_S)

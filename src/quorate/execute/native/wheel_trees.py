@@ -14,9 +14,9 @@ from quorate.execute.native.rootfs import REWRITER
 from quorate.execute.sandbox.backend import find_jail_user
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile
 from quorate.model.units import KIB, MIB
-from quorate.model.workspace import RunFile
 
 TREE, PLAIN, TOOLS = "usr", "plain", "tools"
 """Jobs see the TREE of an entry. `jailed.py` runs in the root's PLAIN tree, which is not rewritten, so it needs no

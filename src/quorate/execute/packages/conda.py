@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 from quorate.errors import DISK_FULL_CODES, WorldError
-from quorate.model.environment_lock import BIOCONDA, CONDA_FORGE, CondaPackage
+from quorate.model.locks.environment_lock import BIOCONDA, CONDA_FORGE, CondaPackage
 from quorate.sockets.foreign_threads import wait_for_foreign_threads_at_exit
 
 if TYPE_CHECKING:

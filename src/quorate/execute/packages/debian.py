@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.execute.packages import conda, pip
-from quorate.model.environment_lock import DEBIAN_SUFFIX, CondaPackage
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.environment_lock import DEBIAN_SUFFIX, CondaPackage
+from quorate.model.locks.wheel_lock import Wheel
 
 TEXLIVE, TEXLIVE_YEAR = "texlive", "2022"
 """Its name and its version among the packages of a job."""

@@ -16,9 +16,9 @@ from quorate.execute.packages import conda, debian, pip
 from quorate.execute.packages.cache import CacheRecord, in_thread
 from quorate.execute.packages.original_file import OriginalFile
 from quorate.execute.packages.tree_cache import TreeCache
-from quorate.model.environment_lock import CondaPackage
-from quorate.model.source_lock import ORIGIN_TITLES, SourceArchive
-from quorate.model.wheel_lock import Wheel
+from quorate.model.locks.environment_lock import CondaPackage
+from quorate.model.locks.source_lock import ORIGIN_TITLES, SourceArchive
+from quorate.model.locks.wheel_lock import Wheel
 
 PinnedPackage = Wheel | CondaPackage | SourceArchive
 PinnedFile = PinnedPackage | OriginalFile

@@ -30,9 +30,9 @@ from quorate.execute.packages.connections import (
 )
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.packages.retries import CutOff, StatusError
-from quorate.model.source_lock import SourceArchive
+from quorate.model.locks.source_lock import SourceArchive
+from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import Wheel
 
 PAGE_BYTES_MAX = 64 * MIB
 _LINK = re.compile(r"""href\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+))|"url"\s*:\s*"([^"]*)\"""", re.IGNORECASE)

@@ -18,8 +18,8 @@ from pathlib import Path
 from uv import find_uv_bin
 
 from quorate.errors import WorldError
+from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.units import KIB, MIB
-from quorate.model.wheel_lock import Wheel
 
 QUIET = ("--disable-pip-version-check", "--no-input")
 ONLY_FILES = ("--no-deps", "--only-binary=:all:", "--ignore-requires-python", "--no-cache-dir", "--progress-bar=off")

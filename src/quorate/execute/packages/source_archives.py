@@ -16,8 +16,8 @@ from quorate.execute.packages import conda
 from quorate.execute.packages.cache import in_thread
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
-from quorate.model.environment_lock import CondaPackage
-from quorate.model.source_lock import SourceOrigin
+from quorate.model.locks.environment_lock import CondaPackage
+from quorate.model.locks.source_lock import SourceOrigin
 
 MIRROR_VARIABLES = {
     "cran": "QUORATE_CRAN_MIRROR",

@@ -16,8 +16,8 @@ from quorate.errors import PeerError, QuorateError
 from quorate.execute import frames, worker_jail
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.parties.task import PartyEnded, PartyRound, PartySetup, RunParty
-from quorate.model.codec import decode
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
+from quorate.model.serialization.codec import decode
 from quorate.mpc.faults import Abort
 
 

@@ -20,8 +20,8 @@ from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.frozen_workers import ticks_of
 from quorate.execute.shared_memory_buffer import SharedBuffer, new_shared_buffer
 from quorate.execute.wasm.code_cache import PreparedFiles
-from quorate.model.dataset import block_count
-from quorate.model.trap import RunStatus
+from quorate.model.job_parts.dataset import block_count
+from quorate.model.runs.trap import RunStatus
 
 
 class Booking:

@@ -20,7 +20,7 @@ from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.worker_count import count_cores
 from quorate.execute.wasm.code_cache import ARTEFACT_BYTES_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 COMMAND = (*PYTHON, "-m", "quorate.execute.compiler_process")

@@ -13,7 +13,7 @@ from quorate.execute.cpu_share import Governor
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
 from quorate.execute.pool.child import Booking, Child
 from quorate.model.program import SECOND_ENGINE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 MODULES_PER_WORKER = 32

@@ -40,7 +40,7 @@ from quorate.execute.pool.precompile import Installed, Preparations
 from quorate.execute.pool.task_frames import feed
 from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 log = logging.getLogger("quorate.node")

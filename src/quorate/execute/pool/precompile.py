@@ -34,7 +34,7 @@ from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.execute.wasm.encrypted_code import EncryptedArtefacts
 from quorate.execute.wasm.machine_code import CODE
 from quorate.execute.wasm.settings import artefact_kind
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB, Digest
 
 log = logging.getLogger("quorate.node")

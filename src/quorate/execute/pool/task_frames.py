@@ -14,8 +14,8 @@ import msgspec
 from quorate import errors
 from quorate.execute import frames
 from quorate.execute.engine import REPEAT_TIME_FACTOR, TURN_MS, Batch, Execution, Limits, RunEnd, Task
-from quorate.model.trap import FAILURES, RunStatus
-from quorate.model.workspace import Workspace, files_bytes
+from quorate.model.runs.trap import FAILURES, RunStatus
+from quorate.model.runs.workspace import Workspace, files_bytes
 
 if TYPE_CHECKING:
     from quorate.execute.pool.child import Booking, Child

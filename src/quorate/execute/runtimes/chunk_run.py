@@ -24,8 +24,8 @@ from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.snapshot import SessionSnapshot
 from quorate.execute.wasm.wasmtime_engine import Attach, CompiledProgram
-from quorate.model.trap import FAILURES, RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.runs.trap import FAILURES, RunStatus
+from quorate.model.runs.workspace import RunFile
 
 if TYPE_CHECKING:
     import wasmtime

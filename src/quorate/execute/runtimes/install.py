@@ -28,11 +28,11 @@ from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PRELUDE_EN
 from quorate.execute.runtimes.store import KEY_FILE, PASSED, ArtefactName, RuntimeStore, mark_of, opened, parts_of
 from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore
 from quorate.execute.wasm.machine_code import CODE
+from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.program import GIVEN
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
-from quorate.model.wheel_lock import Wheel
-from quorate.model.workspace import NO_WORKSPACE, RunFile
 
 SETTINGS = PoolSettings(slots=1, niceness=0)
 LIMITS = Limits(memory_bytes=256 * MIB, fuel=10**11, run_ms=600_000, output_bytes=OUTPUT_BYTES_MAX)

@@ -29,8 +29,8 @@ from quorate.execute.wasm.wasi.file_content import HeldContent
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, Libraries, WasmtimeEngine
-from quorate.model.runtime import Runtime
-from quorate.model.trap import RunStatus
+from quorate.model.locks.runtime import Runtime
+from quorate.model.runs.trap import RunStatus
 
 if TYPE_CHECKING:
     import wasmtime

@@ -22,11 +22,11 @@ from quorate.execute.wasm.memory_reset import MemorySnapshot
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, GuestWorld, HostFault, WasmtimeEngine, call_export
+from quorate.model.locks.runtime import Runtime
 from quorate.model.program import GIVEN
-from quorate.model.runtime import Runtime
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RunFile, Workspace
 from quorate.model.units import MIB
-from quorate.model.workspace import RunFile, Workspace
 
 MODULES = ("types", "operator", "keyword", "reprlib", "collections", "functools", "enum", "copyreg", "re")
 """A runtime without an image also imports `re` and what that needs. Most scripts do, if only for `csv` or `json`."""

@@ -12,10 +12,10 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
 from quorate.execute.packages.original_file import OriginalFile
 from quorate.execute.runtimes.known_starters import KnownStarter, load_starters
-from quorate.model.codec import encode
+from quorate.model.locks.runtime import Runtime
 from quorate.model.offer import CAPABILITIES_MAX
 from quorate.model.program import GIVEN, RUNTIME, Program
-from quorate.model.runtime import Runtime
+from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB, Digest
 
 TABLE = Path(__file__).with_name("published.toml")

@@ -17,7 +17,7 @@ from quorate.execute.runtimes.published import FONTS, IMAGE, LIBRARY, PublishedR
 from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, PreparedFiles
 from quorate.execute.wasm.machine_code import CODE, MAC_BYTES
 from quorate.execute.wasm.settings import artefact_kind
-from quorate.model.runtime import Runtime
+from quorate.model.locks.runtime import Runtime
 from quorate.model.units import Digest
 
 KEY_FILE = "artefact.key"

@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 
 from quorate.errors import UnsupportedMachine
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 
 VERSION_MIN = (0, 8)
 """The first version with `--disable-userns`."""

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.execute.engine import Limits
-from quorate.model.workspace import RunFiles
+from quorate.model.runs.workspace import RunFiles
 
 LAYERS = ("unprivileged", "no_new_privs", "rlimits", "seccomp", "namespaces", "no_network", "read_only_root")
 """The self-test observes each from inside a jail. A machine that lacks one runs no commands. `landlock` and

@@ -16,8 +16,8 @@ from quorate.execute.core_limit import NO_CORE_LIMIT
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import files_bytes
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import files_bytes
 
 log = logging.getLogger("quorate.node")
 

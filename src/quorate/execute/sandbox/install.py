@@ -12,7 +12,7 @@ from quorate.execute.packages.integrity import CHECKSUM, has_lost_files, is_inta
 from quorate.execute.packages.tree_cache import TreeCache
 from quorate.execute.sandbox.backend import diagnose_backend
 from quorate.execute.sandbox.bubblewrap_program import PINNED_ENTRY, PINNED_PACKAGES, PINNED_TREE
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.units import MIB
 
 BACKEND_PACKAGES = PINNED_PACKAGES

@@ -12,8 +12,8 @@ from typing import NamedTuple
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.result_scan import store_large_files
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
-from quorate.model.workspace import FILES_MAX, RunFile, files_bytes, path_fault
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
+from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_fault
 
 _SET_BY_SHIM_NS = 2**32 * 10**9
 """Half of SHIFT_S in `determinism/c/status.c`."""

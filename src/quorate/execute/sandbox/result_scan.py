@@ -11,10 +11,10 @@ from pathlib import Path
 
 from quorate.errors import WorldError
 from quorate.execute.sandbox import disk_tree, scratch
-from quorate.model.codec import encode
-from quorate.model.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
-from quorate.model.workspace import RunFile
 
 PIECE_BYTES = MIB
 FILE_MODE = 0o644

@@ -29,8 +29,8 @@ from quorate.execute.sandbox.result_scan import build_disk_full_error
 from quorate.execute.sandbox.usage import JailUsage, TracedUsage, count_started_threads, list_processes
 from quorate.files.file_formatting import some
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.live_log import PROGRESS_MAX, TAIL_BYTES
-from quorate.model.trap import RunStatus
+from quorate.model.runs.live_log import PROGRESS_MAX, TAIL_BYTES
+from quorate.model.runs.trap import RunStatus
 
 POLL_S = 0.05
 NEWS_S = 0.5

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from quorate.execute.sandbox import disk_tree, local_mounts, namespaces
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
+from quorate.model.runs.workspace import FILES_MAX
 from quorate.model.units import KIB
-from quorate.model.workspace import FILES_MAX
 
 TOP = Path("/tmp")
 BASE, TREE, SHARED, MERGED, SPARE = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm", "merged", "spare"))

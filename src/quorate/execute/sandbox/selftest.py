@@ -14,7 +14,7 @@ from quorate.execute.engine import Limits
 from quorate.execute.sandbox.backend import choose_own_backend
 from quorate.execute.sandbox.command import GUEST_ID, LAYERS, PROCESSES_MAX, JailCommand, JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 SHELL = "/bin/sh"

@@ -23,7 +23,7 @@ from quorate.execute.pool import task_frames
 from quorate.execute.sandbox import cgroups, messages
 from quorate.execute.sandbox.backend import TRACER, JailBackend, choose_own_backend, find_backend
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 COMMAND = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
 LEAVING_S = 5.0

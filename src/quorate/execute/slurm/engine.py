@@ -34,8 +34,8 @@ from quorate.execute.slurm.cluster import Cluster
 from quorate.execute.slurm.commands import ARRAY_LIMIT, CLUSTER_LIMIT, ENDS, JobState, LimitReached, NoResponse
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.user_cache import cache_folder
-from quorate.model.step_array import ELEMENTS_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.step_array import ELEMENTS_MAX
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 WORKER_MIB = 512

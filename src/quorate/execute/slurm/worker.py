@@ -25,7 +25,7 @@ from quorate.execute.native.selftest import self_test_once
 from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.backend import choose_own_backend
 from quorate.files.replacement import open_replacement
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 BATCH = "batch"
 GLIMPSE_S = 2

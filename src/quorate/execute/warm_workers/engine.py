@@ -15,7 +15,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.warm_workers.workers import WarmWorker, WarmWorkers, WorkerKey
 from quorate.model.claim import FUEL_PER_CPU_MS
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 log = logging.getLogger("quorate.node")
 

@@ -26,7 +26,7 @@ from quorate.execute.sandbox.messages import RunCommand
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.warm_workers.forking import IN_LANE
 from quorate.execute.warm_workers.templates import KILLED_FIX, ONE_THREAD, Template
-from quorate.model.wheel_lock import WheelLock
+from quorate.model.locks.wheel_lock import WheelLock
 
 SUPERVISOR = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.warm_workers.lane_supervisor")
 LIMITS = Limits(memory_bytes=MEMORY_BYTES_MAX, fuel=FUEL_MAX, run_ms=1_800_000)

@@ -13,7 +13,7 @@ import msgspec
 
 from quorate.execute import frames, worker_jail
 from quorate.execute.parent_channel import ToParent
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
 
 WARM_S = 600

@@ -33,7 +33,7 @@ from quorate.execute.warm_workers.templates import (
     Templates,
 )
 from quorate.execute.warm_workers.templates import LOAD_S as LOAD_S
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
 
 

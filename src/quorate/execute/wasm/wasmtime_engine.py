@@ -77,7 +77,7 @@ from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, PRICES, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
 from quorate.model.program import FIRST_ENGINE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB, Digest
 
 TABLE_ELEMENTS_MAX = GUARD_DEFAULT.table_elements

@@ -22,8 +22,8 @@ from quorate.jobs.events import TransactionRefused
 from quorate.jobs.member.state import LeaseState, LeaseStep, LeaseTick, decode_round_close
 from quorate.jobs.member.statements import build_cancel_ack, build_own_claim, collect_valid_reveals, is_vote_undecided
 from quorate.model.effects import Effect, Post, Send
-from quorate.model.ledger_events import WindowsOpened
-from quorate.model.signed_statements import Signed
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import (
     Cancel,
     CheckProof,

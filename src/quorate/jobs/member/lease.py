@@ -63,11 +63,11 @@ from quorate.market.slot_waits import SLOT_WAIT_MS, TRANSFER_MS
 from quorate.market.unfinished_runs import NO_USE
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
-from quorate.model.codec import decode
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
-from quorate.model.ledger_events import WindowsOpened
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Equivocation
 from quorate.model.units import Millis
 from quorate.verify.claims import needs_check

@@ -16,15 +16,15 @@ from quorate.market.unfinished_runs import is_paid_by_use
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.assignment import Assignment, Brief
 from quorate.model.claim import ClaimBody, Opening, RoundClose
-from quorate.model.codec import decode
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
+from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.job import Job
-from quorate.model.ledger_events import WindowsOpened
 from quorate.model.protocols import rules_among
-from quorate.model.run_use import RunUse
-from quorate.model.signed_statements import Proven, Signed
-from quorate.model.trap import RunStatus
+from quorate.model.runs.run_use import RunUse
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.methods import method_of
 

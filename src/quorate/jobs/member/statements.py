@@ -8,7 +8,7 @@ from quorate.jobs.member.state import LeaseState, decode_round_close
 from quorate.model.assignment import Ack, CancelAck, CancelOrder, Started
 from quorate.model.claim import Claim, Delivery, Opening
 from quorate.model.effects import Post, Send
-from quorate.model.run_use import ReportUse
+from quorate.model.runs.run_use import ReportUse
 from quorate.model.units import NodeId
 from quorate.verify.claims import build_claim, is_valid_opening
 from quorate.verify.methods import method_of

@@ -47,18 +47,18 @@ from quorate.jobs.requester.timeouts import (
 from quorate.ledger.result_parts import is_large
 from quorate.ledger.use_reports import CUT_NOTE
 from quorate.model.assignment import CancelAck
-from quorate.model.codec import decode
 from quorate.model.effects import Bill, Effect, Fetch, Post, Send
+from quorate.model.market.preemption import CAUSES, STOPPED_UNSAVED, Stopping
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Ending
-from quorate.model.preemption import CAUSES, STOPPED_UNSAVED, Stopping
 from quorate.model.protocols import rules_among
+from quorate.model.responses.views import DISAGREE
+from quorate.model.runs.trap import LATE, RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
-from quorate.model.trap import LATE, RunStatus
 from quorate.model.units import Millis, NodeId
 from quorate.model.verdict import Verdict
-from quorate.model.views import DISAGREE
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import build_verdict, count_openings, vote_of
 

@@ -52,11 +52,11 @@ from quorate.market.amount_formatting import in_credits
 from quorate.market.slot_waits import is_patient_vote
 from quorate.model.agreement import EscrowOpened, Roster
 from quorate.model.claim import Opening
-from quorate.model.codec import encode
 from quorate.model.effects import Cover, Effect, FindOffers, Post
 from quorate.model.enclave import MemberEvidence
-from quorate.model.preemption import Stopping
-from quorate.model.signed_statements import Signed
+from quorate.model.market.preemption import Stopping
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS, JobId, Millis
 from quorate.verify.claims import needs_check

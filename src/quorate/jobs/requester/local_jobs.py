@@ -26,7 +26,7 @@ from quorate.jobs.requester.state import (
 from quorate.model.claim import ClaimBody
 from quorate.model.effects import Run, Stop
 from quorate.model.outcome import Ending
-from quorate.model.trap import RunStatus, is_votable
+from quorate.model.runs.trap import RunStatus, is_votable
 from quorate.model.units import Millis
 from quorate.model.verdict import Tally, Verdict
 from quorate.verify.methods import method_of

@@ -21,13 +21,13 @@ from quorate.jobs.requester.state import JobState, Round
 from quorate.jobs.requester.statements import collect_reveals
 from quorate.model.assignment import Assignment
 from quorate.model.claim import RoundAbort, RoundClose
-from quorate.model.codec import decode
 from quorate.model.enclave import MemberEvidence
-from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
 from quorate.model.outcome import Receipt, RoundRecord
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import NodeId
 from quorate.model.validators import Handover
 from quorate.receipt.parsed_receipt import ParsedReceipt, list_signed_parts, map_keys_to_accounts

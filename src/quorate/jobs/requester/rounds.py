@@ -53,8 +53,8 @@ from quorate.market.slot_waits import TRANSFER_MS, is_patient_vote, keeps_waitin
 from quorate.model.assignment import Ack, Brief, CancelAck, Started
 from quorate.model.claim import Commit, Delivery, Opening, RoundAbort, RoundClose
 from quorate.model.effects import Effect, Fetch, Keep, Post, Send
+from quorate.model.runs.trap import common_failure
 from quorate.model.transaction import CallRoll, Equivocation
-from quorate.model.trap import common_failure
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import count_openings, tally_openings, vote_of

@@ -15,19 +15,19 @@ from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.jobs.decoded_bodies import agreement_of, job_of, settlement_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
-from quorate.model.channel import Voucher
 from quorate.model.claim import ClaimBody, Opening, RoundAbort, RoundClose, Vote
+from quorate.model.contracts.stark import StarkStatement
 from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
 from quorate.model.job import Job
+from quorate.model.market.request_for_offers import Ask
 from quorate.model.offer import Offer
 from quorate.model.outcome import Ending, ending_of
-from quorate.model.request_for_offers import Ask
+from quorate.model.payments.channel import Voucher
+from quorate.model.runs.trap import RunStatus
 from quorate.model.settlement import Payment, Settlement
-from quorate.model.signed_statements import Proven, Signed
-from quorate.model.stark import StarkStatement
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import ProofFiles
-from quorate.model.trap import RunStatus
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of

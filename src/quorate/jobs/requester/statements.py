@@ -10,7 +10,7 @@ from quorate.crypto.digests import digest
 from quorate.jobs.requester.state import JobState, Round, Slot, derive_cohort_salt
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import Commit, DeliveryAck, Opening
-from quorate.model.codec import Value, decode
+from quorate.model.serialization.codec import Value, decode
 from quorate.model.units import Digest, NodeId
 from quorate.verify.claims import is_valid_opening
 

@@ -8,11 +8,11 @@ from quorate.jobs.requester.state import JobState, Slot
 from quorate.market.pricing import billed_fuel, meter_of, prices_for, spend_at_most
 from quorate.market.unfinished_runs import NO_USE, fuel_per_ms_max, is_paid_by_use, use_pay, within_others, within_time
 from quorate.model.assignment import CancelAck
-from quorate.model.codec import decode
 from quorate.model.offer import Offer
-from quorate.model.run_use import RunUse
-from quorate.model.signed_statements import Signed
-from quorate.model.trap import FAILURES
+from quorate.model.runs.run_use import RunUse
+from quorate.model.runs.trap import FAILURES
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 
 

@@ -12,8 +12,8 @@ from quorate.market.amount_formatting import in_credits
 from quorate.market.channel_dues import due_micro
 from quorate.market.unfinished_runs import NO_USE
 from quorate.model.assignment import CancelAck
-from quorate.model.codec import decode
 from quorate.model.effects import FindOffers
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Millis
 from quorate.verify.verdicts import vote_of
 

@@ -10,8 +10,8 @@ import msgspec
 from quorate.market.pricing import in_tiers, price_at_most
 from quorate.market.repricing import PriceRule, bid_level, prices_at
 from quorate.model.buying import WAYS
+from quorate.model.market.request_for_offers import Ask
 from quorate.model.offer import Offer, Prices
-from quorate.model.request_for_offers import Ask
 from quorate.model.units import CLOCK_SKEW_MS_MAX, HOUR_MS
 
 JOBS_PER_SLOT = 8

@@ -20,9 +20,9 @@ from quorate.market.matching import Match, MatchRequest, NoMatch, Removal, Score
 from quorate.market.offer_book import Listing
 from quorate.market.pricing import job_price_at_most, priced, prices_for
 from quorate.model.buying import WAYS
-from quorate.model.codec import decode
+from quorate.model.market.request_for_offers import Ask
 from quorate.model.offer import Offer
-from quorate.model.request_for_offers import Ask
+from quorate.model.serialization.codec import decode
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, MicroCredits, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of

@@ -15,8 +15,8 @@ import msgspec
 from quorate.crypto.digests import value_digest
 from quorate.market.asks.buyer import commitment_to
 from quorate.model.effects import Send
+from quorate.model.market.request_for_offers import Ask, Bid, BidsClosed
 from quorate.model.offer import Offer
-from quorate.model.request_for_offers import Ask, Bid, BidsClosed
 from quorate.model.units import Digest, Millis
 
 LIFE_MS_MIN = 120_000

@@ -14,12 +14,12 @@ from typing import Any, Literal, TypeAlias
 import msgspec
 
 from quorate.crypto.digests import body_digest, digest, value_digest
-from quorate.model.codec import decode
 from quorate.model.effects import Send
 from quorate.model.job import JobCore
+from quorate.model.market.request_for_offers import BIDS_MAX, Ask, AskedWork, AskReply, Bid, BidsClosed
 from quorate.model.offer import Offer
-from quorate.model.request_for_offers import BIDS_MAX, Ask, AskedWork, AskReply, Bid, BidsClosed
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, JobId, Millis, NodeId
 
 AGAIN_MS = 1_000

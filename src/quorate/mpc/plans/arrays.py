@@ -10,7 +10,7 @@ from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
 from quorate.errors import InvalidField
-from quorate.model.mpc_plan import Plan, PlanConstant
+from quorate.model.job_parts.mpc_plan import Plan, PlanConstant
 from quorate.mpc.plans.circuit import Gate
 
 

@@ -12,7 +12,7 @@ from struct import unpack
 from typing import NamedTuple
 
 from quorate.errors import BadPlan, CouldOverflow
-from quorate.model.mpc_plan import AXES_MAX, VALUE_ELEMENTS_MAX, Plan, PlanConstant, PlanInput, PlanOperation
+from quorate.model.job_parts.mpc_plan import AXES_MAX, VALUE_ELEMENTS_MAX, Plan, PlanConstant, PlanInput, PlanOperation
 from quorate.mpc.plans.circuit import MASKED, MASKED_BITS_MAX, VALUE_BITS_MAX, Circuit, Gate
 from quorate.mpc.plans.gate_rules import FORMS, require
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import prod
 from typing import NamedTuple
 
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 
 PRIMES = (2**61 - 1, 2**61 - 31)
 MASK_BITS = 50

@@ -11,7 +11,7 @@ from math import prod
 from typing import NamedTuple
 
 from quorate.errors import BadPlan, RevealingPlan
-from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
 from quorate.mpc.plans.circuit import MASKED, Circuit, Gate
 from quorate.mpc.plans.schedule import order_of
 

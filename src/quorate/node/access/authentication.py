@@ -16,9 +16,9 @@ from quorate.access.limits import RateBucket, require_within
 from quorate.access.tenants import Tenant
 from quorate.access.tokens import bearer_in
 from quorate.errors import NotSignedIn, QuorateError, TooFast
-from quorate.model.access import DoorAddress
-from quorate.model.access_views import Quotas, QuotaUse
+from quorate.model.responses.access_views import Quotas, QuotaUse
 from quorate.model.units import MIB
+from quorate.model.users.access import DoorAddress
 from quorate.node.access.log import AccessLog
 from quorate.node.node import Node
 

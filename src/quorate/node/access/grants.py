@@ -12,9 +12,9 @@ from quorate.access.caller import ROLES, Caller, Scope
 from quorate.access.grants import check_grantee, check_order, opens
 from quorate.crypto.digests import value_digest
 from quorate.errors import AboveCap, InvalidField, UnknownAccess
-from quorate.model.grant import AccessGrant, Grantee, GrantOrder, GrantView, did_of
 from quorate.model.network_membership import ID_DIGITS_MIN
 from quorate.model.units import DAY_MS
+from quorate.model.users.grant import AccessGrant, Grantee, GrantOrder, GrantView, did_of
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.node import Node
 from quorate.node.rows import pack, unpack

@@ -8,8 +8,8 @@ from quorate.access.caller import Caller
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import verify
 from quorate.errors import AboveCap, InvalidField
-from quorate.model.job_posts import COLLEAGUES_MAX, POST_DOMAIN, POSTS_MAX, JobPost, JobThread, SignedPost
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, JobId, NodeId
+from quorate.model.users.job_posts import COLLEAGUES_MAX, POST_DOMAIN, POSTS_MAX, JobPost, JobThread, SignedPost
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.node import Node

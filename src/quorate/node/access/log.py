@@ -11,7 +11,7 @@ from typing import TypeAlias
 import msgspec
 
 from quorate.access.caller import Caller
-from quorate.model.access_views import AccessLine, AccessPage, Via
+from quorate.model.responses.access_views import AccessLine, AccessPage, Via
 from quorate.model.units import HOUR_MS, Millis
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

@@ -16,8 +16,9 @@ from quorate.crypto.signing import Identity
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, NotAllowed, TooFewCredits, UnknownAccess
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import own_registration, signed_order
-from quorate.model.access import JoinTenant, SignIn, SignInOrder
-from quorate.model.access_views import (
+from quorate.model.network_membership import ID_DIGITS_MIN, check_name
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.responses.access_views import (
     CallerView,
     PersonView,
     SessionView,
@@ -26,11 +27,10 @@ from quorate.model.access_views import (
     TenantOrder,
     TenantView,
 )
-from quorate.model.key_recovery import KeysReplaced
-from quorate.model.money import MoneyOrder
-from quorate.model.network_membership import ID_DIGITS_MIN, check_name
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import DAY_MS, DIGEST_BYTES, MicroCredits, Millis, NodeId
+from quorate.model.users.access import JoinTenant, SignIn, SignInOrder
+from quorate.model.users.key_recovery import KeysReplaced
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.access.tenant_usage import TenantUsage

@@ -14,8 +14,8 @@ from quorate.access.caller import KNOWN, ROLES, Caller, holder_of_ticket, scopes
 from quorate.access.tenants import SavedToken, Tenant, require_active, without_maker
 from quorate.access.tokens import SESSION, SESSION_MS, TOKEN, new_bearer
 from quorate.errors import AboveCap, NameTaken, NotAllowed, NotSignedIn, UnknownAccess
-from quorate.model.access_views import NewToken, SessionView, TokenOrder, TokenView
 from quorate.model.network_membership import check_name
+from quorate.model.responses.access_views import NewToken, SessionView, TokenOrder, TokenView
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.access.authentication import Authenticator, Pass
 from quorate.node.drain_state import OLD_ACCESS

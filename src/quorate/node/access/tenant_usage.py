@@ -18,9 +18,9 @@ from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import QuotaReached, UnknownJob
 from quorate.market.bonds import fees_micro
 from quorate.market.pricing import spend_at_most
-from quorate.model.access_views import QuotaUse
 from quorate.model.agreement import Agreement
 from quorate.model.job import Job
+from quorate.model.responses.access_views import QuotaUse
 from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
 from quorate.node.access.authentication import OF_ALL_TICKETS, Authenticator
 from quorate.node.roles.requester.role import Requester

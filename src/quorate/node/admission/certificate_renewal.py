@@ -17,7 +17,7 @@ from quorate.crypto.tls_certificates import (
     issuer_among,
 )
 from quorate.errors import BadSignature, NoNetwork, QuorateError, WrongNetwork
-from quorate.model.admission import Renewed, RenewRequest
+from quorate.model.networks.admission import Renewed, RenewRequest
 from quorate.model.units import DAY_MS
 from quorate.node.admission.client import first_answer
 from quorate.node.admission.requests import read_answer, signed_request

@@ -27,8 +27,8 @@ from typing import TypeAlias, TypeVar
 
 from quorate.crypto.wrapping import SEAL_PUBLIC_BYTES, WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
 from quorate.errors import MalformedBytes, NoNetwork, NotAMember, QuorateError, WrongNetwork
-from quorate.model.addresses import NodeAddress, parse_endpoint
-from quorate.model.admission import Welcome
+from quorate.model.networks.admission import Welcome
+from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.sockets.https_proxy import Proxy, connect, connect_either, find_proxy
 
 AskAuthority: TypeAlias = Callable[[bytes], Awaitable[bytes]]

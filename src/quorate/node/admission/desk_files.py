@@ -6,8 +6,8 @@ from pathlib import Path
 
 from quorate.errors import QuorateError, UnreadableFile
 from quorate.files.private import replace_file
-from quorate.model.codec import decode, encode
-from quorate.model.desks import Desks
+from quorate.model.networks.desks import Desks
+from quorate.model.serialization.codec import decode, encode
 
 DESKS = "desks.cbor"
 """It exists from protocol 10 on."""

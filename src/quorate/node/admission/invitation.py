@@ -9,8 +9,8 @@ from itertools import islice
 from quorate.access.invitations import PREFIX
 from quorate.access.pasted_text import the_only, unquoted
 from quorate.errors import InvalidField
-from quorate.model.addresses import parse_endpoint
-from quorate.model.admission import SECRET_BYTES
+from quorate.model.networks.admission import SECRET_BYTES
+from quorate.model.nodes.addresses import parse_endpoint
 
 _HOST_CHARACTERS_MAX = 400
 _LINES_MAX = 32

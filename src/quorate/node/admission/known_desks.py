@@ -5,10 +5,10 @@ from __future__ import annotations
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import OtherVersion
-from quorate.model.admission import DesksRequest, DeskTerms
-from quorate.model.codec import type_tag
-from quorate.model.desks import Desks, DesksAnswer
-from quorate.model.governance import Governor, first_governors
+from quorate.model.networks.admission import DesksRequest, DeskTerms
+from quorate.model.networks.desks import Desks, DesksAnswer
+from quorate.model.networks.governance import Governor, first_governors
+from quorate.model.serialization.codec import type_tag
 from quorate.model.units import Digest, Millis
 from quorate.node.admission.client import AskAuthority
 from quorate.node.admission.requests import read_answer, signed_request

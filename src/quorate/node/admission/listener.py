@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from quorate.crypto.wrapping import SEAL_PUBLIC_BYTES, WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
 from quorate.errors import BadSeal, MalformedBytes, PortTaken
-from quorate.model.addresses import parse_endpoint
-from quorate.model.admission import DeskRequest
+from quorate.model.networks.admission import DeskRequest
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission.client import (
     ANSWER_INFO,
     ANSWER_S,

@@ -10,13 +10,13 @@ from functools import partial
 from quorate.crypto.digests import value_digest
 from quorate.crypto.tls_certificates import check_own_certificate, fingerprint_of
 from quorate.errors import WrongNetwork
-from quorate.model.addresses import parse_endpoint
-from quorate.model.admission import DeskTerms, Welcome
-from quorate.model.codec import decode, entry_in
-from quorate.model.desks import Desks
 from quorate.model.network import read_genesis
 from quorate.model.network_membership import check_name
+from quorate.model.networks.admission import DeskTerms, Welcome
+from quorate.model.networks.desks import Desks
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.protocols import require_spoken
+from quorate.model.serialization.codec import decode, entry_in
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
 from quorate.node.admission.client import CONNECT_S, AskAuthority, call_authority

@@ -10,7 +10,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.crypto.tls_certificates import TlsKey
 from quorate.errors import ClockSkew, InvitationRefused
-from quorate.model.admission import (
+from quorate.model.networks.admission import (
     AdmissionQuestion,
     DeskRefusal,
     DeskRequest,
@@ -21,9 +21,9 @@ from quorate.model.admission import (
     PresenceRequest,
     RenewRequest,
 )
-from quorate.model.codec import Value, decode, encode, entry_in, type_tag, type_tag_in
-from quorate.model.identity import KeyBundle
 from quorate.model.protocols import NEWEST, OLDEST
+from quorate.model.serialization.codec import Value, decode, encode, entry_in, type_tag, type_tag_in
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest, Millis
 
 V = TypeVar("V", bound=Value)

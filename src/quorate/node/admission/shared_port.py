@@ -10,8 +10,8 @@ import asyncio
 import contextlib
 import socket
 
-from quorate.model.addresses import parse_endpoint
 from quorate.model.network_membership import MEMBERS_MAX
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission.client import HYBRID_ALPN
 from quorate.sockets.https_proxy import connect
 from quorate.sockets.socket_relay import IDLE_S, relay

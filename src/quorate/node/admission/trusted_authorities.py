@@ -18,8 +18,8 @@ from typing import NamedTuple
 from quorate.crypto.signing import node_id
 from quorate.crypto.tls_certificates import is_usual_authority
 from quorate.errors import NotAMember, QuorateError
-from quorate.model.desks import Desks
-from quorate.model.governance import GOVERNORS_MAX, Governor
+from quorate.model.networks.desks import Desks
+from quorate.model.networks.governance import GOVERNORS_MAX, Governor
 from quorate.node.admission.client import CONNECT_S, CallDesk
 from quorate.node.admission.known_desks import KnownDesks, ask_for_desks
 from quorate.node.ledger_client import LedgerClient

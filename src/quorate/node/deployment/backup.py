@@ -38,8 +38,8 @@ from quorate.files.private import open_private_replacement, sync_folder, world_e
 from quorate.home.config import load_config, load_genesis
 from quorate.home.home_format import FORMAT_BYTES_MAX, SECOND, format_in, format_of
 from quorate.home.paths import AGENTS, FORMAT_FILE, is_local
-from quorate.model.codec import decode
-from quorate.model.node_departure import bad_backup
+from quorate.model.networks.node_departure import bad_backup
+from quorate.model.serialization.codec import decode
 from quorate.model.validators import Handover
 from quorate.node.deployment.backup_files import KEPT, is_database, kept_files
 from quorate.node.deployment.configs import save_config

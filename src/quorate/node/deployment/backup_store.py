@@ -13,7 +13,7 @@ from pathlib import Path
 from quorate.errors import DiskFull, InvalidField, JobsUnderWay, PolicyRefused, WorldError
 from quorate.files.private import world_error
 from quorate.home.config import NodeConfig
-from quorate.model.monitoring_views import BackupView
+from quorate.model.responses.monitoring_views import BackupView
 from quorate.model.units import MIB
 from quorate.node.node import Node
 

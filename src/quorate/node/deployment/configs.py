@@ -13,8 +13,8 @@ from quorate.errors import InvalidField, NetworkRunning
 from quorate.files.private import replace_file
 from quorate.home.config import NodeConfig, TcpListener, load_config
 from quorate.home.paths import is_local, start_command, stop_command
-from quorate.model.addresses import parse_endpoint
 from quorate.model.network import NEW_NETWORK_LIMITS
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.offer import DeviceClass
 from quorate.node.chosen_address import choose_address
 from quorate.node.deployment.external_services import check_listener, prepare_workers, require_owner, require_provider

@@ -17,8 +17,8 @@ from quorate.files.keys import write_secret
 from quorate.files.private import replace_file
 from quorate.home.config import NodeConfig, load_config, load_genesis
 from quorate.home.paths import is_local
-from quorate.model.addresses import parse_endpoint
-from quorate.model.desks import DesksAnswer
+from quorate.model.networks.desks import DesksAnswer
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.units import Millis
 from quorate.node.admission.client import call_authority
 from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks

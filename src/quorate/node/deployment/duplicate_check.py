@@ -15,7 +15,7 @@ from quorate.crypto.tls_certificates import fingerprint_of, is_usual_authority
 from quorate.errors import NetworkRunning, NoNetwork, QuorateError, WrongNetwork
 from quorate.files.keys import read_secret
 from quorate.home.config import load_config, load_genesis
-from quorate.model.admission import PresenceAnswer, PresenceRequest
+from quorate.model.networks.admission import PresenceAnswer, PresenceRequest
 from quorate.model.units import Digest, Millis
 from quorate.node.admission.client import AskAuthority, call_authority
 from quorate.node.admission.desk_files import load_desks

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.files.keys import write_secret
 from quorate.home.config import BUCKET_KEY, BUCKET_REGION, NodeConfig, TcpListener, require_enclave_server
-from quorate.model.addresses import parse_endpoint
-from quorate.model.device_profiles import no_profile_on_ray, profile_named
+from quorate.model.nodes.addresses import parse_endpoint
+from quorate.model.nodes.device_profiles import no_profile_on_ray, profile_named
 from quorate.model.offer import DeviceClass
 from quorate.node.deployment.resource_caps import NO_CAPS, NodeCaps
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from quorate.errors import DiskFull, WorldError
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.files.private import lack_of_room
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.units import MIB
 
 GO_PACKAGE = CondaPackage(

@@ -10,7 +10,7 @@ from quorate.errors import InvalidField, PolicyRefused
 from quorate.files.private import replace_file, sync_folder
 from quorate.home.config import HANDOVER_CONSENT, NodeConfig, load_config, load_genesis
 from quorate.home.paths import is_local
-from quorate.model.addresses import parse_endpoint
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import alone, disk_errors
 from quorate.node.deployment.validator_keys import engine_for, make_seat_keys

@@ -23,9 +23,9 @@ from quorate.execute.machine_report import machine_report
 from quorate.files.private import replace_file
 from quorate.home.config import NodeConfig, load_config, load_genesis
 from quorate.home.home_format import write_format
-from quorate.model.addresses import parse_endpoint
-from quorate.model.admission import DeskTerms, MemberRole, Welcome
 from quorate.model.network import read_genesis
+from quorate.model.networks.admission import DeskTerms, MemberRole, Welcome
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission import newcomer
 from quorate.node.admission.desk_files import DESKS
 from quorate.node.admission.invitation import Invitation

@@ -22,12 +22,12 @@ from quorate.files.saved_text import read_bytes
 from quorate.home.config import load_config
 from quorate.home.home_format import write_format
 from quorate.ledger.genesis import genesis_state
-from quorate.model.codec import decode, encode
-from quorate.model.desks import Desks
-from quorate.model.founding import FoundingCard
-from quorate.model.governance import GOVERNORS_MAX, Governor
 from quorate.model.network import Genesis, GenesisAccount
 from quorate.model.network_membership import UNINVITED, check_name
+from quorate.model.networks.desks import Desks
+from quorate.model.networks.founding import FoundingCard
+from quorate.model.networks.governance import GOVERNORS_MAX, Governor
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
 from quorate.node.admission.desk_files import ROOTS, save_desks
 from quorate.node.deployment import new_network

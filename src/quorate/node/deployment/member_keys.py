@@ -12,8 +12,8 @@ from quorate.crypto.tls_certificates import TlsKey
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey
 from quorate.files.keys import read_secret, write_secret
-from quorate.model.admission import MemberRole
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.networks.admission import MemberRole
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import Millis
 from quorate.node.admission.requests import Newcomer
 

@@ -21,11 +21,6 @@ from quorate.files.private import make_private_folder, replace_file
 from quorate.home.config import NodeConfig
 from quorate.home.home_format import write_format
 from quorate.home.paths import start_command
-from quorate.model.addresses import NodeAddress, parse_endpoint
-from quorate.model.admission import SECRET_BYTES, JoinRequest
-from quorate.model.admission_views import InvitationOrder
-from quorate.model.codec import encode
-from quorate.model.identity import DEFAULT_SUITE
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import (
     CHANNEL_WINDOW_MS,
@@ -37,7 +32,12 @@ from quorate.model.network import (
     Joining,
     Windows,
 )
+from quorate.model.networks.admission import SECRET_BYTES, JoinRequest
+from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.model.protocols import NEWEST
+from quorate.model.responses.admission_views import InvitationOrder
+from quorate.model.serialization.codec import encode
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.transaction import Register
 from quorate.model.units import MIB, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.home.config import NodeConfig
-from quorate.model.device_profiles import no_profile_on_ray, profile_named
+from quorate.model.nodes.device_profiles import no_profile_on_ray, profile_named
 
 
 class NodeCaps(NamedTuple):

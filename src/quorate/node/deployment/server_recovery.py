@@ -22,7 +22,7 @@ from quorate.errors import AlreadyJoined, BadBackup, PolicyRefused, UnreadableFi
 from quorate.files.keys import read_secret
 from quorate.files.private import replace_file
 from quorate.home.config import CONSENT_S, CONTINUE_CONSENT, RECOVERY_WRITTEN, TcpListener, load_config, load_genesis
-from quorate.model.addresses import parse_endpoint
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
 from quorate.node.deployment.backup import CONFIG, STORE, Backup, staging_home, unpack_backup, write_backup_with
 from quorate.node.deployment.backup_files import KEPT

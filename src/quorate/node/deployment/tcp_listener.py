@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from quorate.errors import ContradictoryOptions, InvalidField, PortTaken
 from quorate.files.private import replace_file
 from quorate.home.config import API_URL, TcpListener, api_url
-from quorate.model.addresses import NodeAddress, parse_endpoint
+from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.node.listen_addresses import bound, is_loopback
 
 BACKLOG = 4_096

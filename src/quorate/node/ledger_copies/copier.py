@@ -17,10 +17,10 @@ from msgspec.structs import replace
 
 from quorate.crypto.copy_sealing import CopyKey
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.ledger_copies import COPIED, NO_ID, PIECE_BYTES_MAX, CopyKept, CopyPiece, KeepCopy
 from quorate.model.network_membership import MemberNews
+from quorate.model.nodes.ledger_copies import COPIED, NO_ID, PIECE_BYTES_MAX, CopyKept, CopyPiece, KeepCopy
 from quorate.model.protocols import rules_among
-from quorate.model.signed_statements import Hello
+from quorate.model.signing.signed_statements import Hello
 from quorate.model.units import HOUR_MS, MIB, NodeId
 from quorate.node.ledger_copies.format import (
     GENERATIONS_OF_SERVER,

@@ -13,7 +13,7 @@ import msgspec
 from quorate.crypto.copy_sealing import CopyKey
 from quorate.crypto.digests import digest
 from quorate.errors import BadSeal, PolicyRefused
-from quorate.model.ledger_copies import NO_ID, PIECE_BYTES_MAX
+from quorate.model.nodes.ledger_copies import NO_ID, PIECE_BYTES_MAX
 from quorate.model.units import NodeId
 from quorate.node.ledger_copies.journal import number_key
 from quorate.node.rows import pack, unpack

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from quorate.crypto.digests import digest
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.ledger_copies import NO_ID, CopyKept, KeepCopy
+from quorate.model.nodes.ledger_copies import NO_ID, CopyKept, KeepCopy
 from quorate.model.protocols import rules_among
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Millis
 from quorate.node.ledger_copies.format import HEAD, PIECE, Head, load_head
 from quorate.node.ledger_copies.journal import number_key

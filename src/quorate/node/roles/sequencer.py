@@ -23,8 +23,8 @@ from quorate.ledger.sequencer_handover import build_first_validators, find_appro
 from quorate.ledger.state import State
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
-from quorate.model.codec import Value
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import NOT_NOW
 from quorate.model.units import Millis, NodeId
 from quorate.model.validators import RetireSequencer, SeatKeys

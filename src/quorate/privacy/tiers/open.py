@@ -9,10 +9,10 @@ from quorate.crypto.sealing import public_log_tag, public_result_tag
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import JobSeeds
 from quorate.execute.engine import Execution
-from quorate.model.codec import encode
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import (

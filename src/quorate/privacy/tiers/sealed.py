@@ -45,11 +45,11 @@ from quorate.crypto.wrapping import (
 )
 from quorate.errors import BadSeal, InvalidField, PeerError, WrongKey
 from quorate.execute.engine import Execution
-from quorate.model.codec import encode
 from quorate.model.job import InputPart, Job, JobCore
 from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
-from quorate.model.output import Log
+from quorate.model.runs.output import Log
+from quorate.model.serialization.codec import encode
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.privacy.claims import claim, plain_outcome
 from quorate.privacy.tier import (

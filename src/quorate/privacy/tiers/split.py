@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from quorate.errors import ContradictoryOptions, ReadableActivations
 from quorate.model.job import Job, JobCore
-from quorate.model.model_split import READABLE, RECOVERED_PERCENT_MAX
+from quorate.model.job_parts.model_split import READABLE, RECOVERED_PERCENT_MAX
 from quorate.model.offer import Offer
 from quorate.model.units import Digest
 from quorate.privacy.tier import PublicSide, Tier, TierCells

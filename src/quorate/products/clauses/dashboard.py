@@ -8,7 +8,7 @@ from pathlib import Path
 from quorate.client.formatting.units import money, plural
 from quorate.dashboard.page import Care, Download, Headline, Page, PageRequest, Section, Tone, if_allowed, sentence
 from quorate.errors import NoNetwork, UnknownCase
-from quorate.model.case_views import AgentView, CaseLine, CaseView
+from quorate.model.responses.case_views import AgentView, CaseLine, CaseView
 
 ROWS = 50
 CARE_MAX = 3

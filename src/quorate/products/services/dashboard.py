@@ -12,7 +12,7 @@ from quorate.dashboard.page import Care, Headline, Page, PageRequest, Section, T
 from quorate.dashboard.results import end_of
 from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, PeerError
 from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, RENT_UNPAID, compute_end_ms, compute_spent_today
-from quorate.model.service import ServiceRecord
+from quorate.model.services.service import ServiceRecord
 from quorate.products.services.api.gateway_endpoints import GatewayAddress
 from quorate.products.services.client.health import ServiceStanding, StandingCode
 from quorate.products.services.client.hosting_options import Serving

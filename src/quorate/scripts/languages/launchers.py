@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 
-from quorate.model.workspace import RunFile
+from quorate.model.runs.workspace import RunFile
 
 LAUNCHER_SUFFIX = ".launcher.sh"
 """The launcher of a script has the path of that script with this suffix."""

@@ -14,9 +14,9 @@ from itertools import islice
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
+from quorate.model.runs.workspace import FILES_MAX
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
-from quorate.model.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 
 SOURCE_BYTES_MAX = 4 * MIB

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from quorate.errors import BadScript, InvalidField
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.request import RunRequest
 from quorate.scripts.working_folder import root_names
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from quorate.environments.projects.local_pythons import environments, text_of
 from quorate.environments.projects.project import folders_above, normalised
 from quorate.files.user_notes import ImportantNote
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.shell.commands import environments_named_in, is_environment
 from quorate.scripts.steps.job_packages import JobNeeds
 from quorate.scripts.steps.step_imports import needs_python

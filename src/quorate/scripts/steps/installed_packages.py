@@ -38,7 +38,7 @@ from quorate.environments.wheels.uv import FoundWheel
 from quorate.errors import UserError, WorldError
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
-from quorate.model.environment_lock import (
+from quorate.model.locks.environment_lock import (
     BIOCONDA,
     CONDA_BYTES_MAX,
     CONDA_FORGE,
@@ -46,7 +46,7 @@ from quorate.model.environment_lock import (
     PYTHON_2_VERSION,
     PYTHON_VERSIONS,
 )
-from quorate.model.wheel_lock import WHEELS_BYTES_MAX, WHEELS_MAX
+from quorate.model.locks.wheel_lock import WHEELS_BYTES_MAX, WHEELS_MAX
 from quorate.scripts.languages.python.script import ReadScript
 from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
 from quorate.scripts.steps.own_packages import add_guessed, add_opened, list_foreign_modules, runs_at_start

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.environments.projects.own_package import OwnPackage
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.version_options import VersionOptions
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.workspace import RunFile
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.runs.workspace import RunFile
 from quorate.scripts.languages.python.script import ReadScript
 from quorate.scripts.languages.record import Language
 

@@ -13,8 +13,8 @@ from typing import NamedTuple
 from quorate.errors import InvalidField, UnreadableFile
 from quorate.files.script_source import command_source
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.runs.workspace import path_fault
 from quorate.model.text_encodings import as_utf8
-from quorate.model.workspace import path_fault
 from quorate.scripts.job_files import Named, placed
 from quorate.scripts.languages.latex.language import LATEX_PROGRAMS
 from quorate.scripts.languages.notebook_cells import NOTEBOOK_SUFFIX

@@ -32,8 +32,8 @@ from quorate.environments.wheels.yanked_files import warn_of_yanked
 from quorate.errors import BadScript, InvalidField, MissingPackage, UserError, WorldError
 from quorate.files.newer_syntax import OlderText
 from quorate.files.user_notes import ImportantNote, ProgressNote
-from quorate.model.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.pure_packages import own_metadata
 from quorate.scripts.steps.installed_packages import (
     Obstacle,

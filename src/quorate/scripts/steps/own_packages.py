@@ -24,7 +24,7 @@ from quorate.environments.wheels.imported_packages import WantedPackages
 from quorate.errors import UnreadableFile
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
 
 OWN_MODULES_FILE = PACKAGES + "own-modules"

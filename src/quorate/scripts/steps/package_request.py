@@ -18,7 +18,7 @@ from quorate.environments.projects.project import normalised
 from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
 from quorate.environments.wheels.imported_packages import WantedPackages
 from quorate.errors import UserError
-from quorate.model.environment_lock import PYTHON_2_VERSION
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION
 from quorate.scripts.languages.python.script import ReadScript
 from quorate.scripts.steps.job_packages import JobNeeds
 from quorate.scripts.steps.locking import list_guest_files, uses_wheels

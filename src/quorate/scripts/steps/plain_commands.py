@@ -15,7 +15,7 @@ from pathlib import Path
 
 from quorate.environments.projects.local_pythons import environments, text_of
 from quorate.environments.wheels.own_wheels import list_console_scripts
-from quorate.model.workspace import PACKAGES
+from quorate.model.runs.workspace import PACKAGES
 from quorate.scripts.job_files import listed
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_command_launcher
 from quorate.scripts.languages.python.entry_points import start_of

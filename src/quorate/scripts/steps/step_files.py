@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from quorate.files.job_paths import name_of
 from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.runs.workspace import RunFile, path_fault
 from quorate.model.text_encodings import as_utf8, plain_bytes
-from quorate.model.workspace import RunFile, path_fault
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import Need, with_needs
 from quorate.scripts.job_files import FoundFile, listed, named_as, placed

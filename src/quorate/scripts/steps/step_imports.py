@@ -19,7 +19,7 @@ from quorate.environments.wheels.imported_packages import WantedPackages
 from quorate.environments.wheels.uv import minor_of
 from quorate.errors import MissingPackage
 from quorate.files.script_source import PYTHON_2_FIX
-from quorate.model.environment_lock import PYTHON_VERSIONS
+from quorate.model.locks.environment_lock import PYTHON_VERSIONS
 from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
 from quorate.scripts.languages.python.script import ReadScript
 from quorate.scripts.languages.python.unsupported_calls import GPU

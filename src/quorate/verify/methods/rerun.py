@@ -10,7 +10,7 @@ from fractions import Fraction
 from math import ceil
 
 from quorate.crypto.digests import digest
-from quorate.model.sentence_wording import SHOWN, Wording
+from quorate.model.sentences.sentence_wording import SHOWN, Wording
 from quorate.model.verdict import Verdict
 from quorate.verify.collusion_odds import Odds
 from quorate.verify.method import Method

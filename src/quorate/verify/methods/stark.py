@@ -9,11 +9,11 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.errors import ContradictoryOptions, Fix, NotProvable, Options
+from quorate.model.contracts.stark import CYCLES_MAX
 from quorate.model.job import JobCore
 from quorate.model.program import BYTECODE
-from quorate.model.sentence_wording import SHOWN, Wording
-from quorate.model.stark import CYCLES_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.sentences.sentence_wording import SHOWN, Wording
 from quorate.model.verdict import Verdict
 from quorate.verify.collusion_odds import Odds, odds
 from quorate.verify.method import Method

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.model.network import Genesis
-from quorate.model.note import NoteKind, SpendNote
+from quorate.model.payments.note import NoteKind, SpendNote
 from quorate.model.units import Digest, NodeId
 from quorate.verify.stark import wire
 from quorate.verify.stark.network_system import load_network_system

@@ -10,8 +10,8 @@ from quorate.language.arguments import check_arguments
 from quorate.language.binary import ArgumentKind, Export
 from quorate.language.host import Argument
 from quorate.language.opcodes import Trap
-from quorate.model.codec import decode, encode
-from quorate.model.stark import ARGUMENT_BYTES_MAX, StarkArgument, StarkStatement
+from quorate.model.contracts.stark import ARGUMENT_BYTES_MAX, StarkArgument, StarkStatement
+from quorate.model.serialization.codec import decode, encode
 
 BETA: Final = "beta: the proof system has not been audited"
 CELL_BYTES: Final = 8

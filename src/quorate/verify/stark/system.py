@@ -16,7 +16,14 @@ from quorate.language.host import Argument, Call
 from quorate.language.opcodes import Trap
 from quorate.language.proof_advice import JobAdvice
 from quorate.language.verify import load
-from quorate.model.stark import CLASSES, PROOF_BYTES_MAX, StarkArgument, StarkProof, StarkStatement, TableClass
+from quorate.model.contracts.stark import (
+    CLASSES,
+    PROOF_BYTES_MAX,
+    StarkArgument,
+    StarkProof,
+    StarkStatement,
+    TableClass,
+)
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark import statements, wire
 from quorate.verify.stark.limits import ProverLimits

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from quorate.language.host import Argument
-from quorate.model.stark import StarkArgument, StarkStatement
+from quorate.model.contracts.stark import StarkArgument, StarkStatement
 from quorate.verify.stark.statements import build_argument
 
 WireField = bytes | str | int

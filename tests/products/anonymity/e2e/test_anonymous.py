@@ -12,7 +12,7 @@ from tests.support.commands import is_refused, quorate
 from tests.support.network import Network
 
 import quorate as library
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 
 pytestmark = pytest.mark.slow
 NODES, USERS = 3, 2

@@ -11,7 +11,7 @@ from tests.support.terminal import cli_for
 from quorate.client.keys.keyring import pseudonym_folder
 from quorate.crypto.signing import Identity
 from quorate.files.keys import write_secret
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.products.anonymity.cli.notes import receiver_named
 
 

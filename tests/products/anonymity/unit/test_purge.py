@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.main import main
-from quorate.model.identity import DEFAULT_SUITE
-from quorate.model.note import NoteKind
+from quorate.model.payments.note import NoteKind
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.node.deployment.new_network import create
 from quorate.products.anonymity.client.notes.files import NoteFolder, OwnNote
 

@@ -22,10 +22,10 @@ from quorate.api.endpoints.money import open_account
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.messaging.signed_transactions import own_registration, signed_order
-from quorate.model.key_recovery import NameRecovery
-from quorate.model.note import AddNote, NotePage, NoteSpending, SpendNote
-from quorate.model.ticket import TicketTerms
+from quorate.model.payments.note import AddNote, NotePage, NoteSpending, SpendNote
+from quorate.model.payments.ticket import TicketTerms
 from quorate.model.units import HOUR_MS, KIB
+from quorate.model.users.key_recovery import NameRecovery
 from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import notes as verbs
 from quorate.products.anonymity.client.notes import trees

@@ -21,8 +21,7 @@ from quorate.api.endpoints import Endpoint
 from quorate.client.api_client import SignInKey
 from quorate.ledger import notes as rules
 from quorate.messaging.signed_transactions import own_registration
-from quorate.model.codec import Value, decode, encode
-from quorate.model.note import (
+from quorate.model.payments.note import (
     CROWD_NOTES_MIN,
     NOTE_FEE_MICRO,
     NoteAdded,
@@ -31,8 +30,9 @@ from quorate.model.note import (
     NoteSpending,
     NoteSpent,
 )
-from quorate.model.service_receipt import RecordProof
-from quorate.model.ticket import AMOUNTS_MICRO, TicketTerms
+from quorate.model.payments.ticket import AMOUNTS_MICRO, TicketTerms
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.services.service_receipt import RecordProof
 from quorate.products.anonymity.api import notes as verbs
 from quorate.products.anonymity.client.notes import trees
 from quorate.products.anonymity.client.notes.client import spend_of

@@ -29,9 +29,9 @@ from quorate.client.teams.tenant_join import ask_to_join
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.rate_limits import REGISTRATIONS
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.access_views import Quotas
-from quorate.model.codec import decode, encode
-from quorate.model.ticket import AMOUNTS_MICRO, EPOCH_MS, TicketsSold, TicketTerms
+from quorate.model.payments.ticket import AMOUNTS_MICRO, EPOCH_MS, TicketsSold, TicketTerms
+from quorate.model.responses.access_views import Quotas
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.node.access import authentication, tenant_usage

@@ -26,7 +26,7 @@ from quorate.adapters.disk_folder import DiskFolder
 from quorate.client.blocking import Quorate
 from quorate.client.keys.keyring import Keyring
 from quorate.home.config import TcpListener, api_url
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 from quorate.node.deployment.configs import Switches
 from quorate.products.clauses.agent.control import start_agent
 from quorate.products.clauses.audit.log import AuditLog

@@ -11,9 +11,9 @@ from tests.support.repository import ROOT
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadEvent, BadText, StaleText, TooFewSignatures
-from quorate.model.grant import did_of
-from quorate.model.identity import DEFAULT_SUITE
+from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import DAY_MS, HOUR_MS
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.conditions import amount_of, answer_words, goes_on, is_met, output_of
 from quorate.products.clauses.rules.cover import event_key

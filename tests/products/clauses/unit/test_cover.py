@@ -17,9 +17,9 @@ from quorate.client.api_client import ApiClient
 from quorate.errors import BadEvent, BadText, InvalidField, WorldError
 from quorate.execute.contracts.replica import Replica
 from quorate.language.compiler.program import compile_contract
-from quorate.model.access import DoorAddress
-from quorate.model.admission_views import MemberView
+from quorate.model.responses.admission_views import MemberView
 from quorate.model.units import DAY_MS
+from quorate.model.users.access import DoorAddress
 from quorate.policy.facts import SAMPLE, JobQuestion
 from quorate.policy.read import Policy, read_policy
 from quorate.products.clauses.cli.templates import fitted_to_cover, template_files

@@ -12,7 +12,7 @@ from tests.world.world import World, play
 
 from quorate.client.credentials.store import CredentialStore
 from quorate.errors import BadCredential, BadEvent, BadText, PolicyRefused, RevokedCredential
-from quorate.model.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
+from quorate.model.responses.credential_views import CredentialCheck, CredentialOrder, PresentationOrder, StatusOrder
 from quorate.products.clauses.api import credentials as verbs
 from quorate.products.clauses.audit.data_subject_rights import Consents, access_export, copies_of
 from quorate.products.clauses.rules import log_entries as told

@@ -16,9 +16,9 @@ from tests.world.witnesses import CAST, MOST, PAY, Insured, until
 from tests.world.world import World, play
 
 from quorate.errors import BadContract, BadEvent, BadText
-from quorate.model.grant import did_of
+from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.units import DAY_MS
-from quorate.model.upgrade_views import UpgradeOrder
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.agent import event_intake, payments
 from quorate.products.clauses.audit.links import payment
 from quorate.products.clauses.client.covers import read_cover

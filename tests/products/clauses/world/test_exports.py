@@ -28,9 +28,9 @@ from quorate.client.credentials.store import CredentialStore
 from quorate.client.keys.keyring import Keyring
 from quorate.crypto.vault import Vault
 from quorate.errors import BadExport, Gone, InvalidField
-from quorate.model.anchor import AnchorProof
-from quorate.model.codec import decode, encode
+from quorate.model.history.anchor import AnchorProof
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import decode, encode
 from quorate.policy.rulebook import Rulebook
 from quorate.policy.rules import Decision
 from quorate.products.clauses.agent.drafts import run_builder, step_draft

@@ -26,7 +26,7 @@ from quorate.errors import (
     UnknownCase,
 )
 from quorate.ledger.state import with_account
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.model.units import DAY_MS, HOUR_MS
 from quorate.products.clauses.agent import retention
 from quorate.products.clauses.agent.rerun import rerun_export

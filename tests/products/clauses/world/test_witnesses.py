@@ -39,10 +39,10 @@ from quorate.errors import (
 )
 from quorate.execute.engine import Execution, Task
 from quorate.language import binary
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import CallOutcome, ContractTransfer
-from quorate.model.grant import did_of
+from quorate.model.contracts.contract_call import CallOutcome, ContractTransfer
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import DAY_MS, HOUR_MS
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.agent import payments
 from quorate.products.clauses.api import logs, witnesses
 from quorate.products.clauses.audit.case_check import CaseRecords, check_case

@@ -31,7 +31,7 @@ from quorate.errors import (
 )
 from quorate.language.assembler import assemble
 from quorate.language.compiler.program import compile_contract
-from quorate.model.contract_call import CallOutcome
+from quorate.model.contracts.contract_call import CallOutcome
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

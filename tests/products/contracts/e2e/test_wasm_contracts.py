@@ -23,8 +23,8 @@ from quorate.execute.contract_wasm.from_bytecode.module import build
 from quorate.execute.contract_wasm.section import with_section
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language.state import EMPTY_STATE
-from quorate.model.codec import encode
-from quorate.model.contract import Deployment
+from quorate.model.contracts.contract import Deployment
+from quorate.model.serialization.codec import encode
 from quorate.model.submission import DeployOrder
 from quorate.products.contracts.api.endpoints import deploy
 from quorate.receipt.verify import check

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from tests.support.values import TRUST, quorum
 
-from quorate.model.contract import FunctionSignature, Parameter
+from quorate.model.contracts.contract import FunctionSignature, Parameter
 from quorate.model.demands import Proof
-from quorate.model.views import Risk
+from quorate.model.responses.views import Risk
 from quorate.products.contracts.cli.calls import example_of, members, who_could_own
 from quorate.verify.collusion_odds import panel_odds
 

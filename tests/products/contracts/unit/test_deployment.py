@@ -11,7 +11,7 @@ from quorate import Job
 from quorate.client.drafting.builder import Builder
 from quorate.client.keys.sealing import Parties
 from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField
-from quorate.model.contract import Contract, Deployment, FunctionSignature
+from quorate.model.contracts.contract import Contract, Deployment, FunctionSignature
 from quorate.model.demands import Demands, Proof
 from quorate.model.transaction import ContractHead, Head
 from quorate.model.units import Digest, NodeId

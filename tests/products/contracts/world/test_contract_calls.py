@@ -16,7 +16,7 @@ from quorate.errors import InvalidField, JobRejected, PolicyRefused, StateConfli
 from quorate.language.assembler import assemble
 from quorate.language.compiler.program import compile_contract
 from quorate.language.host import DEPOSIT_ID
-from quorate.model.contract_call import Balance
+from quorate.model.contracts.contract_call import Balance
 from quorate.model.offer import Prices
 from quorate.model.transaction import Panel
 from quorate.model.units import NodeId

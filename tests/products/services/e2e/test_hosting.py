@@ -30,8 +30,8 @@ from quorate import Job, connect
 from quorate.execute.machine_report import machine_report
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PACKAGES
-from quorate.model.codec import decode
 from quorate.model.offer import Offer
+from quorate.model.serialization.codec import decode
 from quorate.node.deployment import control
 
 pytestmark = pytest.mark.slow

@@ -20,7 +20,7 @@ from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, LinkInode
 from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
 from quorate.hosting import merkle_dag as pieces_module
 from quorate.hosting.merkle_dag import HeldPieces, put_file, put_folder, put_listing, read_file, walk_files
-from quorate.model.service_release import FolderItem
+from quorate.model.services.service_release import FolderItem
 from quorate.model.units import MIB, Digest
 from quorate.products.services.client.replay import write_folder
 from quorate.products.services.runtime import state as state_module

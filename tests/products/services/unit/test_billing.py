@@ -12,8 +12,8 @@ from tests.support.long_mode import FRESH
 from tests.support.values import made
 
 from quorate.hosting.head_chain import build_first_head
-from quorate.model.service import NO_BILLS, ServiceRecord, ServiceSeat, ServiceTerms
-from quorate.model.service_bill import MemberTally
+from quorate.model.services.service import NO_BILLS, ServiceRecord, ServiceSeat, ServiceTerms
+from quorate.model.services.service_bill import MemberTally
 from quorate.model.units import HOUR_MS, MIB
 from quorate.products.services.rules.billing import LOOK_MS, QUARREL_MS, BillWatch, LoadSample, recent, wanted_copies
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tests.support.apps import web_call
 
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.model.web import WebHeader, WebReply
+from quorate.model.services.web import WebHeader, WebReply
 from quorate.products.services.runtime.cgi import refusal_of, reply_of, variables_of
 
 

@@ -23,9 +23,9 @@ from quorate.api.rest import listen_unix
 from quorate.api.uvicorn_server import affordable
 from quorate.errors import InvalidField, NotServing, UserError
 from quorate.home.config import NodeConfig
-from quorate.model.service_slot import ServiceMessage, StreamEvent
+from quorate.model.services.service_slot import ServiceMessage, StreamEvent
+from quorate.model.services.web import REQUEST_BYTES_MAX, WebHeader, WebReply, WebRequest, sentence
 from quorate.model.units import Digest
-from quorate.model.web import REQUEST_BYTES_MAX, WebHeader, WebReply, WebRequest, sentence
 from quorate.products.services.api.embedded_gateway import PORT_VARIABLE, EmbeddedGateway
 from quorate.products.services.api.gateway import address_limits, app
 from quorate.products.services.api.gateway.domains import Certificates, OwnDomains

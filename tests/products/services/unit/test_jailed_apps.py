@@ -21,7 +21,7 @@ from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.hosting.merkle_dag import HeldPieces, put_folder
-from quorate.model.service_release import Release
+from quorate.model.services.service_release import Release
 from quorate.model.units import MIB
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.runtime import workers

@@ -8,10 +8,10 @@ from tests.support.values import made
 
 from quorate.crypto.digests import digest
 from quorate.hosting.head_chain import build_first_head, compute_milestone
-from quorate.model.codec import encode
-from quorate.model.service import ServiceRecord, ServiceSeat
-from quorate.model.service_release import Release
-from quorate.model.service_slot import (
+from quorate.model.serialization.codec import encode
+from quorate.model.services.service import ServiceRecord, ServiceSeat
+from quorate.model.services.service_release import Release
+from quorate.model.services.service_slot import (
     AgreedSlot,
     MessageSlot,
     Milestone,
@@ -20,7 +20,7 @@ from quorate.model.service_slot import (
     SlotLead,
     SlotResult,
 )
-from quorate.model.web import WebHeader, WebRequest
+from quorate.model.services.web import WebHeader, WebRequest
 from quorate.products.services.rules import voting_rules
 from quorate.products.services.rules.admission import is_visitors_request, may_follow, message_bytes
 from quorate.products.services.rules.failure_detector import ends_term

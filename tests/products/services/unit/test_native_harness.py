@@ -15,7 +15,7 @@ from tests.support.native import native_visible
 from quorate.hosting.head_chain import build_first_head
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, put_release
-from quorate.model.web import WebRequest
+from quorate.model.services.web import WebRequest
 from quorate.products.services.client.local_start import NO_STATE, find_start_fault
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.rules.slot_execution import ServiceProgram

@@ -18,10 +18,10 @@ from quorate.environments.version_options import VersionOptions
 from quorate.environments.wheels.pinned_files import PinnedFiles
 from quorate.errors import BadScript, CohortTooLarge, UserError
 from quorate.hosting.merkle_dag import read_file, walk_files
-from quorate.model.codec import decode
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.service_release import LOCK_PATH
-from quorate.model.web import sentence
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.serialization.codec import decode
+from quorate.model.services.service_release import LOCK_PATH
+from quorate.model.services.web import sentence
 from quorate.products.services.client.app_packages import OLDEST
 from quorate.products.services.client.edition_fallback import attempt_with_fallback
 from quorate.products.services.client.editions import ServicePast

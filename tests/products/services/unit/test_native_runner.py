@@ -25,12 +25,12 @@ from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.resident_memory import ResidentMemory
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, HeldPieces, put_folder, read_file, walk_files
-from quorate.model.codec import encode
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.service_release import EDITION, LOCK_PATH, OWN_WHEELS_FOLDER, Release
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel
+from quorate.model.serialization.codec import encode
+from quorate.model.services.service_release import EDITION, LOCK_PATH, OWN_WHEELS_FOLDER, Release
+from quorate.model.services.web import WebRequest
 from quorate.model.units import MIB
-from quorate.model.web import WebRequest
-from quorate.model.wheel_lock import Wheel
 from quorate.products.services.runtime.native.folder_watches import WATCHES_MAX
 from quorate.products.services.runtime.native.harness_files import native_harness_files
 from quorate.products.services.runtime.native.releases import PackageSupply

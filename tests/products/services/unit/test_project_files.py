@@ -24,8 +24,8 @@ from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode
 from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, walk_files
+from quorate.model.runs.workspace import RunFile
 from quorate.model.units import MIB, Digest
-from quorate.model.workspace import RunFile
 from quorate.products.services.client.harness_files import bcrypt_files, harness_files
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.runtime.password_hashes import REQUEST, HashDevice

@@ -17,15 +17,15 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import NotServing
 from quorate.hosting.head_chain import build_first_head, build_leaf_proof
-from quorate.model.codec import Value, encode, type_tag
-from quorate.model.service import ServiceSeat
-from quorate.model.service_reads import OutlookShown
-from quorate.model.service_receipt import AnswerAttested, MemberWord
-from quorate.model.service_replication import MessageRefused, MessageServed, NamedLetter
-from quorate.model.service_slot import AgreedSlot, MessageAnswered, ServiceLetter
-from quorate.model.signature import SALT_BYTES
+from quorate.model.serialization.codec import Value, encode, type_tag
+from quorate.model.services.service import ServiceSeat
+from quorate.model.services.service_reads import OutlookShown
+from quorate.model.services.service_receipt import AnswerAttested, MemberWord
+from quorate.model.services.service_replication import MessageRefused, MessageServed, NamedLetter
+from quorate.model.services.service_slot import AgreedSlot, MessageAnswered, ServiceLetter
+from quorate.model.services.web import sentence
+from quorate.model.signing.signature import SALT_BYTES
 from quorate.model.units import NodeId
-from quorate.model.web import sentence
 from quorate.products.services.client.member_calls import CallingTools, ServiceMembers
 from quorate.products.services.node.proxy.writes import _believed
 from quorate.products.services.rules.inter_service_messages import is_letter_for, letter_message

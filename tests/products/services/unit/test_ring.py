@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from tests.support.apps import NO_STATE, UnjailedApps, web_call
 from tests.support.repository import ROOT
 
-from quorate.model.web import TICKS_HEADER, header_of
+from quorate.model.services.web import TICKS_HEADER, header_of
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.rules.slot_execution import TICK
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd

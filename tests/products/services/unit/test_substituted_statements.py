@@ -15,8 +15,8 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadSeal
 from quorate.hosting import head_chain
 from quorate.hosting.keys import ServiceKey
-from quorate.model.service_replication import DraftRan, SlotDrafted, SlotOpened
-from quorate.model.service_slot import (
+from quorate.model.services.service_replication import DraftRan, SlotDrafted, SlotOpened
+from quorate.model.services.service_slot import (
     AgreedSlot,
     DraftResult,
     MessageAnswered,
@@ -28,8 +28,8 @@ from quorate.model.service_slot import (
     SignedLead,
     SlotEntry,
 )
+from quorate.model.services.web import sentence
 from quorate.model.units import NodeId
-from quorate.model.web import sentence
 from quorate.products.services.node.host.drafts import SlotDrafts
 from quorate.products.services.rules import draft_rules
 

@@ -19,8 +19,8 @@ from tests.support.long_mode import FRESH, sample
 from tests.support.values import made
 
 from quorate.hosting.view_change import Takeover, compute_takeover
-from quorate.model.service import ServiceRecord, ServiceSeat
-from quorate.model.service_slot import (
+from quorate.model.services.service import ServiceRecord, ServiceSeat
+from quorate.model.services.service_slot import (
     AgreedSlot,
     Milestone,
     SeatSignature,

@@ -19,10 +19,10 @@ from quorate.errors import BadScript, InvalidField
 from quorate.hosting.head_chain import build_first_head
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import HeldPieces, Pieces, put_folder, put_release, walk_files
-from quorate.model.service_admin_calls import TrialShown
-from quorate.model.service_release import Release
+from quorate.model.services.service_admin_calls import TrialShown
+from quorate.model.services.service_release import Release
+from quorate.model.services.web import WebHeader, WebReply, sentence
 from quorate.model.units import Digest
-from quorate.model.web import WebHeader, WebReply, sentence
 from quorate.products.services.client.import_salt import SALT_PATH, salted
 from quorate.products.services.client.local_service import HereService
 from quorate.products.services.client.local_store import HereStore

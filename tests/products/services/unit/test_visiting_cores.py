@@ -8,9 +8,9 @@ import pytest
 
 from quorate.errors import MalformedBytes
 from quorate.hosting.merkle_dag import HeldPieces, put_folder
-from quorate.model.service_reads import EventsShown, NumberedEvent
+from quorate.model.services.service_reads import EventsShown, NumberedEvent
+from quorate.model.services.web import WebHeader, WebRequest
 from quorate.model.units import Digest, NodeId
-from quorate.model.web import WebHeader, WebRequest
 from quorate.products.services.rules.read_load import ReadMeter
 from quorate.products.services.rules.static_sites import site_served
 from quorate.products.services.rules.stream_merger import StreamMerger

@@ -15,8 +15,8 @@ from tests.world.releases import world_app
 from tests.world.world import World
 
 from quorate.errors import WrongResult
-from quorate.model.service_slot import SlotDecision
-from quorate.model.web import header_of
+from quorate.model.services.service_slot import SlotDecision
+from quorate.model.services.web import header_of
 from quorate.products.services.node.host import replica
 from quorate.products.services.rules.slot_execution import START_UNDONE, UNDONE
 

@@ -15,12 +15,12 @@ from tests.support.scripted_apps import AppScript
 from tests.world.native_visits import NativeVisits
 from tests.world.world import World
 
-from quorate.model.codec import Value
-from quorate.model.service_reads import ReadServed
-from quorate.model.service_replication import DraftRan, SlotDrafted
-from quorate.model.service_slot import DraftResult, SeatSignature, SignedDraftResult, SlotDecision
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service_reads import ReadServed
+from quorate.model.services.service_replication import DraftRan, SlotDrafted
+from quorate.model.services.service_slot import DraftResult, SeatSignature, SignedDraftResult, SlotDecision
+from quorate.model.services.web import sentence
 from quorate.model.units import NodeId
-from quorate.model.web import sentence
 from quorate.node.loop_turn import Turn
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.proxy import reads

@@ -17,10 +17,10 @@ from quorate.errors import DiskFull
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.hosting.chunked_bodies import put_body
 from quorate.hosting.merkle_dag import HeldPieces
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.service_slot import SeatSignature, SignedDraftResult
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel
+from quorate.model.services.service_slot import SeatSignature, SignedDraftResult
 from quorate.model.units import MIB, NodeId
-from quorate.model.wheel_lock import Wheel
 from quorate.node.roles.provider import wheels
 from quorate.products.services.node.host import hosted_service, replica, service_host
 from quorate.products.services.node.host.chunk_store import DraftChunks

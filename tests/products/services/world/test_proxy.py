@@ -21,9 +21,9 @@ from tests.world.world import Story, World, play
 from quorate.crypto import merkle
 from quorate.crypto.digests import digest, value_digest
 from quorate.hosting.head_chain import build_leaf_proof, build_read_statement, compute_milestone
-from quorate.model.codec import Value, decode
-from quorate.model.service import ChangeService
-from quorate.model.service_reads import (
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.services.service import ChangeService
+from quorate.model.services.service_reads import (
     AskRead,
     AskReadNotes,
     AskSitePieces,
@@ -36,10 +36,10 @@ from quorate.model.service_reads import (
     ReadServed,
     SitePiecesGiven,
 )
-from quorate.model.service_replication import MessageRefused, MessageServed, SlotRan
-from quorate.model.service_slot import SeatSignature
+from quorate.model.services.service_replication import MessageRefused, MessageServed, SlotRan
+from quorate.model.services.service_slot import SeatSignature
+from quorate.model.services.web import WebHeader, WebRequest, sentence
 from quorate.model.units import HOUR_MS, NodeId
-from quorate.model.web import WebHeader, WebRequest, sentence
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import Role

@@ -16,11 +16,18 @@ from tests.world.world import World
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import MalformedBytes, NotServing
 from quorate.hosting.merkle_dag import DATA, DATA_BYTES, LIST, LIST_PIECES, HeldPieces, put_listing, put_release
-from quorate.model.service_admin_calls import AskOrdered, AskPrepared, MessageDone, PiecesGiven, PiecesLacking
-from quorate.model.service_release import FolderItem, Release
-from quorate.model.service_replication import MessageSent, SlotOpened
-from quorate.model.service_slot import MessageSlot, SeatSignature, ServiceLetter, ServiceMessage, SignedLead, SlotLead
-from quorate.model.web import WebHeader, WebRequest
+from quorate.model.services.service_admin_calls import AskOrdered, AskPrepared, MessageDone, PiecesGiven, PiecesLacking
+from quorate.model.services.service_release import FolderItem, Release
+from quorate.model.services.service_replication import MessageSent, SlotOpened
+from quorate.model.services.service_slot import (
+    MessageSlot,
+    SeatSignature,
+    ServiceLetter,
+    ServiceMessage,
+    SignedLead,
+    SlotLead,
+)
+from quorate.model.services.web import WebHeader, WebRequest
 from quorate.products.services.node.host import uploads
 from quorate.products.services.node.host.service_host import ServiceHost
 from quorate.products.services.node.record_cache import ServiceRecords

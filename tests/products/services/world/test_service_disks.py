@@ -17,12 +17,12 @@ from tests.world.test_restore import restore
 from tests.world.world import World
 
 from quorate.crypto.digests import value_digest
-from quorate.model.codec import encode, type_tag
-from quorate.model.service import ServiceNews
-from quorate.model.service_admin_calls import AskHistory, HistoryPart
-from quorate.model.service_slot import MessageSlot, SlotEntry, SlotResult
+from quorate.model.serialization.codec import encode, type_tag
+from quorate.model.services.service import ServiceNews
+from quorate.model.services.service_admin_calls import AskHistory, HistoryPart
+from quorate.model.services.service_slot import MessageSlot, SlotEntry, SlotResult
+from quorate.model.services.web import sentence
 from quorate.model.units import NodeId
-from quorate.model.web import sentence
 from quorate.products.services.node.host import replica, state_transfer
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.host.service_host import ServiceHost

@@ -18,8 +18,8 @@ from quorate.errors import JobsUnderWay
 from quorate.home.config import HOSTING_MICRO
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.money import DAY_USED
-from quorate.model.service import ChangeService, ServiceTerms
-from quorate.model.service_replication import MessageSent
+from quorate.model.services.service import ChangeService, ServiceTerms
+from quorate.model.services.service_replication import MessageSent
 from quorate.model.units import HOUR_MS
 from quorate.products.services.node.host.billing import ServiceBills
 from quorate.products.services.node.host.service_host import ServiceHost

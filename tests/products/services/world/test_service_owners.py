@@ -26,9 +26,9 @@ from quorate.crypto.digests import value_digest
 from quorate.dashboard.page import PageRequest
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_listing, put_release
 from quorate.hosting.money import can_work
-from quorate.model.codec import decode, encode
-from quorate.model.service import ServiceChanged
-from quorate.model.service_admin_calls import (
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service import ServiceChanged
+from quorate.model.services.service_admin_calls import (
     AskHead,
     AskHistory,
     AskPrepared,
@@ -37,10 +37,10 @@ from quorate.model.service_admin_calls import (
     PiecesGiven,
     PiecesLacking,
 )
-from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord, ServiceReceipt
-from quorate.model.service_release import FolderItem, ReleaseOrder
-from quorate.model.service_slot import MessageAnswered, SlotEntry
-from quorate.model.web import header_of, sentence
+from quorate.model.services.service_receipt import AnswerAttested, AskAttested, MemberWord, ServiceReceipt
+from quorate.model.services.service_release import FolderItem, ReleaseOrder
+from quorate.model.services.service_slot import MessageAnswered, SlotEntry
+from quorate.model.services.web import header_of, sentence
 from quorate.products.services import dashboard as pages
 from quorate.products.services.cli.output import standing, version
 from quorate.products.services.client import replay

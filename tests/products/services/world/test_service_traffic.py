@@ -18,9 +18,9 @@ from quorate import errors
 from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.page import PageRequest
 from quorate.hosting.keys import ServiceKey
-from quorate.model.service_admin_calls import AskHead
-from quorate.model.service_traffic import LATENCY_BOUNDS_MS, STATUS_CLASSES, AskTraffic, TrafficShown
-from quorate.model.web import WebReply
+from quorate.model.services.service_admin_calls import AskHead
+from quorate.model.services.service_traffic import LATENCY_BOUNDS_MS, STATUS_CLASSES, AskTraffic, TrafficShown
+from quorate.model.services.web import WebReply
 from quorate.products.services import dashboard
 from quorate.products.services.cli import output
 from quorate.products.services.client import log_search

@@ -22,11 +22,11 @@ from quorate.execute.allowance import Cap
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.money import RENT_UNPAID
 from quorate.ledger import service_hosts
-from quorate.model.codec import decode, encode
-from quorate.model.service_admin_calls import PiecesGiven, PiecesLacking
-from quorate.model.service_replication import GatewayWarrant
-from quorate.model.service_slot import ServiceMessage
-from quorate.model.web import WebHeader
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service_admin_calls import PiecesGiven, PiecesLacking
+from quorate.model.services.service_replication import GatewayWarrant
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import WebHeader
 from quorate.products.services.cli.output import warn_of_end
 from quorate.products.services.client.hosting_options import HostingWish
 from quorate.products.services.node.host import sealed_calls, uploads

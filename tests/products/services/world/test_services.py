@@ -18,9 +18,9 @@ from tests.world.world import Story, World, play
 from quorate.crypto.digests import digest
 from quorate.errors import NotServing
 from quorate.hosting.head_chain import message_id
-from quorate.model.service_admin_calls import AskHead, AskOrdered, HeadShown, MessageDone
-from quorate.model.service_replication import MessageSent
-from quorate.model.service_slot import SeatSignature, ServiceLetter
+from quorate.model.services.service_admin_calls import AskHead, AskOrdered, HeadShown, MessageDone
+from quorate.model.services.service_replication import MessageSent
+from quorate.model.services.service_slot import SeatSignature, ServiceLetter
 from quorate.products.services.node.host import replica, service_host, view_change
 from quorate.products.services.node.host.rows import PIECE, RECORD, SEALED_KINDS, UNSENT
 from quorate.products.services.node.host.service_host import ServiceHost

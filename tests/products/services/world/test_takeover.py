@@ -15,9 +15,9 @@ from tests.world.world import World
 
 from quorate import errors
 from quorate.hosting.merkle_dag import Pieces, put_folder, read_file, walk_files
-from quorate.model.service_admin_calls import AskTrial, TrialShown
-from quorate.model.service_release import Release
-from quorate.model.web import header_of, sentence
+from quorate.model.services.service_admin_calls import AskTrial, TrialShown
+from quorate.model.services.service_release import Release
+from quorate.model.services.web import header_of, sentence
 from quorate.products.services.client import rollout
 from quorate.products.services.client.import_salt import SALT_PATH
 from quorate.products.services.client.release_builder import PackedRelease, RepackableRelease

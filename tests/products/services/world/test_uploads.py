@@ -18,11 +18,11 @@ from quorate.execute.engine import OUTPUT_BYTES_MAX
 from quorate.hosting.chunked_bodies import put_body, read_body
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import HeldPieces
-from quorate.model.service_release import UPLOAD_BYTES_DEFAULT, Release
-from quorate.model.service_replication import MessageSent
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.services.service_release import UPLOAD_BYTES_DEFAULT, Release
+from quorate.model.services.service_replication import MessageSent
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import HEADERS_BYTES_MAX, UPLOAD_BYTES_MAX, ChunkedBody, WebRequest
 from quorate.model.units import MIB, NodeId
-from quorate.model.web import HEADERS_BYTES_MAX, UPLOAD_BYTES_MAX, ChunkedBody, WebRequest
 from quorate.products.services.client.upload_limit import add_default_limit, require_upload_limit
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.host.stored_bodies import UNORDERED_MS

@@ -36,7 +36,7 @@ from quorate.errors import CohortTooLarge, SessionFailed, WorldError
 from quorate.execute import worker_jail
 from quorate.execute.parties import workers
 from quorate.execute.pool.placement import PoolSettings
-from quorate.model.mpc_plan import PlanStep
+from quorate.model.job_parts.mpc_plan import PlanStep
 from quorate.mpc.frames import OVERHEAD_BYTES
 from quorate.products.shares.client.drafts import draft_of
 

@@ -18,11 +18,11 @@ import quorate.shares as qs
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadEpsilon, BadProposal, RevealingPlan
-from quorate.model.codec import encode
-from quorate.model.identity import Suite
-from quorate.model.mpc_owners import DataOwner, OwnersProposal
-from quorate.model.mpc_plan import PlanStep
+from quorate.model.job_parts.mpc_plan import PlanStep
 from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
+from quorate.model.serialization.codec import encode
+from quorate.model.shares.mpc_owners import DataOwner, OwnersProposal
+from quorate.model.signing.identity import Suite
 from quorate.mpc import field
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.products.shares.client.owners.noise import epsilon_of_all

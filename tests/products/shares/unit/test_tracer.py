@@ -16,7 +16,7 @@ from tests.support.share_programs import by_three, operations_of
 
 import quorate.shares as qs
 from quorate.errors import BadPlan, BadTable, CouldOverflow, InvalidField, NotOnShares, SecretInPython, WrongArguments
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
 from quorate.mpc.plans.reference import evaluate

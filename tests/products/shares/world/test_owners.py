@@ -30,10 +30,10 @@ import quorate.shares as qs
 from quorate import errors
 from quorate.api import endpoints
 from quorate.crypto.digests import blob_digest, body_digest
-from quorate.model.codec import decode, encode
-from quorate.model.mpc_owners import Gathering, OwnerKeys
-from quorate.model.mpc_session import SessionRecord
 from quorate.model.proposal_files import JobFile
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_owners import Gathering, OwnerKeys
+from quorate.model.shares.mpc_session import SessionRecord
 from quorate.model.submission import Wraps
 from quorate.privacy.tier import Place
 from quorate.privacy.tiers import tier_of

@@ -37,9 +37,9 @@ from tests.world.world import World, play
 
 from quorate.client.draft import Draft
 from quorate.errors import CohortTooLarge, InvalidField, SessionFailed
-from quorate.model.codec import decode, encode
-from quorate.model.mpc_session import FAULTS, MARK_BYTES, LineRecord
-from quorate.model.signed_statements import Envelope
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_session import FAULTS, MARK_BYTES, LineRecord
+from quorate.model.signing.signed_statements import Envelope
 from quorate.mpc import dealer, field, session
 from quorate.mpc.blame import blame, records_of
 from quorate.mpc.frames import HEAD, Trio, head_of

@@ -35,9 +35,9 @@ from quorate.execute.parties.process import attempt
 from quorate.execute.parties.task import PartyEnded
 from quorate.market.offer_fit import misfit
 from quorate.model.agreement import Agreement, Roster, RosterEntry
-from quorate.model.codec import encode
 from quorate.model.effects import Post
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import encode
 from quorate.model.transaction import Equivocation
 from quorate.mpc.plans.checker import check as check_plan
 from quorate.mpc.plans.cost import cost_of

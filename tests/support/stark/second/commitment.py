@@ -10,7 +10,7 @@ from blake3 import blake3
 from tests.support.stark.second.field import P, require
 from tests.support.stark.second.tables import Constraint, tables_of_the_machine
 
-from quorate.model.stark import StarkArgument
+from quorate.model.contracts.stark import StarkArgument
 
 
 def _by_name(arguments: Sequence[StarkArgument]) -> list[StarkArgument]:

@@ -20,7 +20,7 @@ from tests.support.stark.second.transcript import Challenges, begun
 from tests.support.stark.second.verify import prepared
 
 from quorate.crypto.digests import value_digest
-from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.contracts.stark import StarkProof, StarkStatement
 
 
 class _Forger:

@@ -16,7 +16,7 @@ from quorate.errors import BadContract
 from quorate.language.binary import Export
 from quorate.language.decoding import Instruction
 from quorate.language.verify import VerifiedContract, load
-from quorate.model.stark import StarkArgument, StarkStatement
+from quorate.model.contracts.stark import StarkArgument, StarkStatement
 
 _MEMORY: Final = 4096
 _STEPS_MAX: Final = 2**18

@@ -21,7 +21,7 @@ from tests.support.stark.second.rules import Rules
 from tests.support.stark.second.transcript import challenges_of
 
 from quorate.crypto.digests import value_digest
-from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.contracts.stark import StarkProof, StarkStatement
 
 
 class Prepared(NamedTuple):

@@ -15,8 +15,8 @@ from quorate.adapters.transport.limits import check_room
 from quorate.adapters.transport.mesh_settings import MeshSettings, check_settings
 from quorate.adapters.transport.session_options import peer_options, peer_rules
 from quorate.errors import InvalidField, PolicyRefused, QuorateError
-from quorate.model.addresses import parse_endpoint
 from quorate.model.network_membership import DIRECT_MEMBERS_MAX, MEMBERS_MAX
+from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.units import DAY_MS, Millis, NodeId
 
 KEYS = KeyNames.of(NETWORK_ID)

@@ -9,9 +9,9 @@ import pytest
 from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.functions.options import FunctionOptions
 from quorate.errors import UnknownData
-from quorate.model.codec import decode
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import HOUR_MS, MIB
-from quorate.model.workspace import RunInput
 
 
 def test_no_option_is_ignored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

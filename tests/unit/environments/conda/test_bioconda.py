@@ -24,9 +24,9 @@ from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import require_edition
 from quorate.execute.packages.conda import BIOCONDA_VARIABLE, MIRROR_VARIABLE
 from quorate.execute.packages.file_store import NotFetched, PackageFiles
-from quorate.model.codec import encode
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.minimum_protocol import protocol_of
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.serialization.codec import encode
+from quorate.model.serialization.minimum_protocol import protocol_of
 
 pytestmark = pytest.mark.slow
 

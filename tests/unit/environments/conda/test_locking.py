@@ -30,7 +30,7 @@ from quorate.execute.native.package_builds import BuildFailed, PackageBuilder
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.files.user_notes import ProgressNote, VersionNote
-from quorate.model.environment_lock import CondaPackage
+from quorate.model.locks.environment_lock import CondaPackage
 from quorate.scripts.languages.r import library as r_library
 from quorate.scripts.languages.r import needs as r_needs
 from quorate.scripts.languages.r.needs import RNeeds

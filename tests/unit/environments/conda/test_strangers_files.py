@@ -11,7 +11,7 @@ import pytest
 from quorate.environments.conda.channel import CondaForge
 from quorate.environments.conda.environment_files import read_environment_file
 from quorate.errors import InvalidField
-from quorate.model.environment_lock import CondaPackage, EnvironmentLock
+from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
 from quorate.node.roles.provider.wheels import _refusal
 from quorate.scripts.languages.r.usage import RUsage
 

@@ -23,7 +23,7 @@ from quorate.execute.contract_wasm.section import custom_sections, with_section
 from quorate.execute.wasm.sections import FunctionType
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.language.state import ContractState
-from quorate.model.codec import encode
+from quorate.model.serialization.codec import encode
 from quorate.model.units import KIB, MIB
 
 RUN = '(func (export "run"))'

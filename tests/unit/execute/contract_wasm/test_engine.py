@@ -16,7 +16,7 @@ from quorate.language.host import Argument, Call, CallStatus
 from quorate.language.journal import RunJournal
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, Trap
 from quorate.language.state import ContractState
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 # ---- arguments and results

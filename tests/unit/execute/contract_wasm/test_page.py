@@ -22,7 +22,7 @@ from quorate.language import host
 from quorate.language.host import Argument, Call, Context
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, Trap
 from quorate.language.state import KEY_BYTES_MAX, ContractState
-from quorate.model.contract_declaration import Declaration
+from quorate.model.contracts.contract_declaration import Declaration
 from quorate.model.units import KIB, MIB
 
 TEXT = PAGE.read_text(encoding="utf-8")

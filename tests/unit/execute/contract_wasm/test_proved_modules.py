@@ -17,8 +17,8 @@ from quorate.execute.wasm.sections import MAGIC, sections_of
 from quorate.execute.wasm.settings import SETTINGS
 from quorate.language.host import Call
 from quorate.language.opcodes import Trap
-from quorate.model.codec import decode, encode
-from quorate.model.stark import StarkProof
+from quorate.model.contracts.stark import StarkProof
+from quorate.model.serialization.codec import decode, encode
 from quorate.verify.stark.system import ProofTerms, shipped
 
 pytestmark = pytest.mark.slow

@@ -22,9 +22,9 @@ from quorate.language.compiler.program import compile_contract
 from quorate.language.host import Call
 from quorate.language.state import ContractState
 from quorate.language.verify import load
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import CallOutcome, ContractCall
-from quorate.model.trap import RunStatus
+from quorate.model.contracts.contract_call import CallOutcome, ContractCall
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import KIB, MIB
 
 pytestmark = [

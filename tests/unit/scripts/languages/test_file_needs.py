@@ -8,7 +8,7 @@ from tests.support.scripts import write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import InvalidField, TooLarge, UnsentFiles
-from quorate.model.workspace import FILES_MAX
+from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.languages.python.script import script_at
 from quorate.scripts.steps.job_step import JobStep
 from quorate.scripts.steps.step_files import settle_files

@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from quorate.bundle.startup_code import load_rules
-from quorate.model.run_settings import StepKind
+from quorate.model.runs.run_settings import StepKind
 from quorate.scripts.languages.table import LANGUAGES
 
 STEP_TYPES = [one for language in LANGUAGES for one in language.step_types if not one.launcher]

@@ -14,7 +14,7 @@ from quorate.environments.projects.local_pythons import activated_python
 from quorate.errors import UnreadableFile, UnsentFiles
 from quorate.execute.native import host_requirements
 from quorate.files.user_notes import ImportantNote
-from quorate.model.workspace import RunFile
+from quorate.model.runs.workspace import RunFile
 from quorate.scripts.languages.shell.commands import programs_named_in
 from quorate.scripts.steps.job_step import command_step
 from quorate.scripts.steps.named_files import files_named_in

@@ -11,9 +11,9 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.execute.native import host_requirements
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.program import NO_PACKAGES
-from quorate.model.codec import decode
-from quorate.model.run_settings import FileTime
-from quorate.model.workspace import RunInput
+from quorate.model.runs.run_settings import FileTime
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.scripts.steps.job_packages import LockedPackages
 
 TIME_NS = 1_300_000_000 * 10**9

@@ -21,7 +21,7 @@ from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.environments.wheels.catalog import Catalog
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.files.user_notes import VersionNote
-from quorate.model.workspace import RunFile, Workspace
+from quorate.model.runs.workspace import RunFile, Workspace
 from quorate.publishing.project_lock import open_project_record
 from quorate.publishing.project_packages import ProjectPackages
 from quorate.scripts.languages.python.entry_points import script_of

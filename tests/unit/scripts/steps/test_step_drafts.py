@@ -26,8 +26,8 @@ from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.starter_packing import STARTER
-from quorate.model.codec import decode
-from quorate.model.workspace import PACKAGES, RunInput
+from quorate.model.runs.workspace import PACKAGES, RunInput
+from quorate.model.serialization.codec import decode
 from quorate.scripts.languages.r.language import R
 from quorate.scripts.steps.job_packages import LockedPackages
 

@@ -26,7 +26,7 @@ from quorate.errors import BadProof, UnknownFunction
 from quorate.language.assembler import assemble
 from quorate.language.binary import address_of, decode
 from quorate.language.host import Call
-from quorate.model.stark import StarkProof, StarkStatement
+from quorate.model.contracts.stark import StarkProof, StarkStatement
 from quorate.verify.stark.provable_functions import find_export
 from quorate.verify.stark.statements import build_argument, require_canonical, require_fit
 from quorate.verify.stark.system import shipped

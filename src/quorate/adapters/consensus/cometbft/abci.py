@@ -13,7 +13,7 @@ from google.protobuf import descriptor_pb2, message_factory, proto
 
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_kind
 from quorate.errors import TooLarge
-from quorate.model.consensus_port_types import Extension, Proposal, SnapshotOffer
+from quorate.model.nodes.consensus_port_types import Extension, Proposal, SnapshotOffer
 from quorate.ports import Application
 
 AbciAnswer: TypeAlias = dict[str, object]

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from quorate.adapters.consensus.cometbft.files import EngineFiles, key_json, key_kind
 from quorate.files.private import make_private_folder, replace_file
-from quorate.model.consensus_port_types import Voter
+from quorate.model.nodes.consensus_port_types import Voter
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB
 
 IDLE_S = 5

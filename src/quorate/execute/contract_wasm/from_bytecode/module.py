@@ -24,8 +24,8 @@ from quorate.language.translate.module import graphs_of
 from quorate.language.translate.stack_bounds import Counted, counted
 from quorate.language.translate.writer import I32, I64, FunctionImport, ModuleWriter, TypeCodes, W, WasmCode
 from quorate.language.verify import VerifiedContract, load
-from quorate.model.contract_call import ARGUMENT_BYTES_MAX
-from quorate.model.contract_declaration import SCHEDULE, Declaration
+from quorate.model.contracts.contract_call import ARGUMENT_BYTES_MAX
+from quorate.model.contracts.contract_declaration import SCHEDULE, Declaration
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import Digest
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.execute.functions.catalogue.comments import without_comments
-from quorate.model.wheel_lock import Wheel, WheelLock
+from quorate.model.locks.wheel_lock import Wheel, WheelLock
 
 MODELS = Path(__file__).with_name("models")
 WHEELS = Path(__file__).with_name("wheels")

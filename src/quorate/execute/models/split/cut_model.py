@@ -18,7 +18,7 @@ from quorate.execute.models.split.cutting import Cutter
 from quorate.execute.models.split.samples import Samples
 from quorate.execute.models.split.tails import tail_input
 from quorate.execute.models.split.worker_messages import CutPlaces, Recovery, TailNeeds
-from quorate.model.model_split import BOTTLENECK_VALUES_MAX, RECOVERED_PERCENT_MAX
+from quorate.model.job_parts.model_split import BOTTLENECK_VALUES_MAX, RECOVERED_PERCENT_MAX
 
 BUCKET = 32
 """Texts are padded to a multiple of so many tokens. That hides their length from the network, not from a provider."""

@@ -31,7 +31,7 @@ from quorate.execute.wasm.components.values import (
 from quorate.execute.wasm.wasi.abi import CallRefused
 from quorate.execute.wasm.wasi.dispatch import require_given
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 CALL_FUEL = 10_000
 _FUNCTIONS: dict[str, Callable[..., Any]] = {

@@ -11,7 +11,7 @@ from quorate.execute.wasm.components.values import U32, Integer, Option
 from quorate.execute.wasm.wasi import clock, process
 from quorate.execute.wasm.wasi.abi import STDERR, STDIN, STDOUT, U64_MAX
 from quorate.execute.wasm.wasi.meter import PIECE_BYTES, GuestStopped
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 NS_PER_S = 10**9
 

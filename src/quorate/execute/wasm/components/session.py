@@ -9,7 +9,7 @@ from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import FuelTank, GuestMemory, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.streams import GuestListener
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 HANDLES_MAX = 16_384
 RESULT = 0

@@ -10,7 +10,7 @@ from quorate.execute.wasm.components.values import U32, Integer, Variant
 from quorate.execute.wasm.wasi import clock
 from quorate.execute.wasm.wasi.inodes import FileInode, Inode, StreamInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 READ_BYTES_MAX = 64 * KIB

@@ -11,8 +11,8 @@ from quorate.execute.engine import Task
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.tree import FileTree
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_fault
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_fault
 
 
 def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple[RunFile, ...], str]:

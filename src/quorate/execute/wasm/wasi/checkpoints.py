@@ -12,8 +12,8 @@ from quorate.execute.wasm.wasi.changed_files import changed_files
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
-from quorate.model.trap import RunStatus
-from quorate.model.workspace import RESUME_FILE, RunFile, files_bytes
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import RESUME_FILE, RunFile, files_bytes
 
 
 class SaveTaker(Protocol):

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 from quorate.execute.wasm.wasi.file_content import Content
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, FuelMeter
-from quorate.model.dataset import BLOCK_BYTES, DataSet
+from quorate.model.job_parts.dataset import BLOCK_BYTES, DataSet
 
 BlockAsker: TypeAlias = Callable[[int, int], bytes]
 """Gets the place of a set in the workspace and the number of a block, and waits for its plaintext."""

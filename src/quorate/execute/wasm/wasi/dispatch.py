@@ -18,7 +18,7 @@ from quorate.execute.wasm.wasi import clock, files, paths, process
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, SOCKETS, CallRefused, Errno
 from quorate.execute.wasm.wasi.meter import CALL_FUEL, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 _HANDLERS: dict[str, Callable[..., None]] = {
     name: handler

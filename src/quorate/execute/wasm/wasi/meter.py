@@ -6,7 +6,7 @@ from typing import Protocol
 
 from quorate.execute.engine import Task
 from quorate.execute.wasm.wasi.abi import U64_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 CALL_FUEL = 5_000

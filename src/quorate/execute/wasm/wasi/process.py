@@ -11,7 +11,7 @@ from quorate.execute.engine import Task
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.meter import NAME_FUEL, GuestStopped
 from quorate.execute.wasm.wasi.session import WasiSession
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 
 def args_sizes_get(session: WasiSession, count_at: int, size_at: int) -> None:

@@ -13,8 +13,8 @@ from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelMeter, FuelTank, GuestMemory, GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
-from quorate.model.trap import FAILURES, RunStatus
-from quorate.model.workspace import RunFile
+from quorate.model.runs.trap import FAILURES, RunStatus
+from quorate.model.runs.workspace import RunFile
 
 
 class WasiSession:

@@ -8,7 +8,7 @@ from typing import Protocol
 from quorate.execute.engine import Task
 from quorate.execute.wasm.wasi.abi import STDERR, STDIN, STDOUT, Right
 from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 
 NULL, PROGRESS = 3, 4
 LOG_GAP = b"\n[...]\n"

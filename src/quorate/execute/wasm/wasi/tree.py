@@ -15,7 +15,7 @@ from quorate.execute.wasm.wasi.file_content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
-from quorate.model.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RESUME_FILE, RunFile
+from quorate.model.runs.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RESUME_FILE, RunFile
 
 SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)
 LINKS_MAX = 32

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.crypto.signing import node_id
 from quorate.errors import PolicyRefused, WrongNetwork
-from quorate.model.admission import (
+from quorate.model.networks.admission import (
     DesksRequest,
     DeskTerms,
     JoinRequest,
@@ -14,8 +14,8 @@ from quorate.model.admission import (
     RenewRequest,
     Welcome,
 )
-from quorate.model.codec import Value, encode
-from quorate.model.desks import Desks
+from quorate.model.networks.desks import Desks
+from quorate.model.serialization.codec import Value, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.model.validators import HANDED_OVER_VOTE_KEY_BYTES
 from quorate.node.admission.known_desks import KnownDesks, signed_answer

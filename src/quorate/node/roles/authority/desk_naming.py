@@ -8,7 +8,7 @@ import logging
 from quorate.crypto.digests import value_digest
 from quorate.jobs.ledger_refusals import describe_refusal
 from quorate.ledger.status_codes import Status
-from quorate.model.governance import Governor, NameDesk
+from quorate.model.networks.governance import Governor, NameDesk
 from quorate.model.units import DIGEST_BYTES, Millis
 from quorate.node.admission.known_desks import KnownDesks
 from quorate.node.ledger_client import LedgerClient

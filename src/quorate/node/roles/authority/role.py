@@ -17,8 +17,10 @@ from quorate.crypto.signing import node_id
 from quorate.crypto.tls_certificates import Authority, fingerprint_of
 from quorate.errors import InvalidField, InvitationRefused, NoNetwork, NotAMember, PolicyRefused, UserError
 from quorate.ledger.status_codes import Status
-from quorate.model.admission import SECRET_BYTES, JoinRequest
-from quorate.model.admission_views import (
+from quorate.model.effects import Post
+from quorate.model.networks.admission import SECRET_BYTES, JoinRequest
+from quorate.model.networks.governance import Governors, Motion
+from quorate.model.responses.admission_views import (
     EACH_MACHINE,
     InvitationOrder,
     InvitationView,
@@ -26,10 +28,8 @@ from quorate.model.admission_views import (
     RemovalOrder,
     RemovalView,
 )
-from quorate.model.codec import Value
-from quorate.model.effects import Post
-from quorate.model.governance import Governors, Motion
-from quorate.model.governance_views import ApprovalOrder, ProposalView
+from quorate.model.responses.governance_views import ApprovalOrder, ProposalView
+from quorate.model.serialization.codec import Value
 from quorate.model.transaction import Answer, Register, Remove
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.admission.invitation import Invitation

@@ -21,8 +21,10 @@ from quorate.errors import (
 )
 from quorate.jobs.ledger_refusals import describe_refusal
 from quorate.ledger.status_codes import Status
-from quorate.model.admission import JoinRequest, RenewRequest
-from quorate.model.admission_views import (
+from quorate.model.network_membership import ID_DIGITS_MIN, UNINVITED, check_name
+from quorate.model.networks.admission import JoinRequest, RenewRequest
+from quorate.model.networks.governance import InvitationTerms
+from quorate.model.responses.admission_views import (
     EACH_MACHINE,
     MACHINES_MAX,
     MINUTES_MAX,
@@ -31,9 +33,7 @@ from quorate.model.admission_views import (
     name_separate_operators,
     shown_role,
 )
-from quorate.model.governance import InvitationTerms
-from quorate.model.identity import KeyBundle
-from quorate.model.network_membership import ID_DIGITS_MIN, UNINVITED, check_name
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.transaction import Answer, Register
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work

@@ -18,8 +18,8 @@ from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.snapshot import SnapshotHead, check_content, load_snapshot, read_head, unpack_snapshot
 from quorate.ledger.state import State
-from quorate.model.identity import KeyBundle
 from quorate.model.network import Genesis
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.ports import Row, Store
 

@@ -13,10 +13,10 @@ from quorate.ledger.jury import preview_dispute
 from quorate.ledger.reputation import SCORING
 from quorate.ledger.state import State
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode, type_tag_in
 from quorate.model.dispute import AskCase
-from quorate.model.score_feed import PAGE_EVENTS, SCORES_MAX, AskScores, OperatorScore, ScoreNews
-from quorate.model.signed_statements import Hello, Proven
+from quorate.model.market.score_feed import PAGE_EVENTS, SCORES_MAX, AskScores, OperatorScore, ScoreNews
+from quorate.model.serialization.codec import Value, decode, type_tag_in
+from quorate.model.signing.signed_statements import Hello, Proven
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.rate_limits import RateLimits

@@ -9,8 +9,8 @@ from quorate.crypto.secp256k1 import EvmKey
 from quorate.ledger.evm import Unsigned, build_evm_statement, is_refuted
 from quorate.ledger.state import State
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.evm import AskEvmSignature, EvmSignatureGiven, EvmStatement
+from quorate.model.contracts.evm import AskEvmSignature, EvmSignatureGiven, EvmStatement
+from quorate.model.serialization.codec import decode
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.rate_limits import RateLimits

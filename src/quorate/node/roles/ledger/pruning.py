@@ -16,7 +16,7 @@ from itertools import takewhile
 from quorate.errors import PeerError
 from quorate.ledger.archive import ROW_KINDS, ignored_from_ms
 from quorate.ledger.blocks import Block
-from quorate.model.codec import decode
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
 from quorate.node.roles.ledger.block_store import BLOCK, SCORE_EVENT, LedgerRecords, height_key, log_refused
 from quorate.node.roles.ledger.history_settings import HistorySettings

@@ -18,18 +18,18 @@ from quorate.ledger.services import build_service_event, find_services
 from quorate.ledger.state import State
 from quorate.ledger.tickets import list_valid_funds
 from quorate.messaging.envelopes import Message
-from quorate.model.anchor import AnchorNews, AskAnchor
-from quorate.model.channel import AskChannel, ChannelNews, ChannelStanding
-from quorate.model.codec import Value, decode, encode
-from quorate.model.history_pin import AskLogRoot, LogRootNews
-from quorate.model.key_recovery import NO_KEY_RECORD, AskChange, AskKeys, KeyNews
-from quorate.model.money import AccountNews, AskAccount
+from quorate.model.history.anchor import AnchorNews, AskAnchor
+from quorate.model.history.history_pin import AskLogRoot, LogRootNews
 from quorate.model.network_membership import NEWS_MAX, AskMembers, MemberNews, Removed
-from quorate.model.note import AskNotes, NoteNews
-from quorate.model.service import AskServices, ServiceNews
-from quorate.model.signed_statements import Hello, Proven
-from quorate.model.ticket import AskTickets, TicketNews
+from quorate.model.payments.channel import AskChannel, ChannelNews, ChannelStanding
+from quorate.model.payments.money import AccountNews, AskAccount
+from quorate.model.payments.note import AskNotes, NoteNews
+from quorate.model.payments.ticket import AskTickets, TicketNews
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.services.service import AskServices, ServiceNews
+from quorate.model.signing.signed_statements import Hello, Proven
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
+from quorate.model.users.key_recovery import NO_KEY_RECORD, AskChange, AskKeys, KeyNews
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler

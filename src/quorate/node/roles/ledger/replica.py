@@ -38,15 +38,15 @@ from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import event_type
 from quorate.model.agreement import EscrowOpened
-from quorate.model.channel import ChannelDrawn, ChannelOpened
-from quorate.model.codec import Value, decode
 from quorate.model.dispute import Refuted
-from quorate.model.ledger_events import Registered, WindowsOpened
-from quorate.model.node_departure import AskObligations
-from quorate.model.service import OpenService, ServiceChanged
+from quorate.model.history.ledger_events import Registered, WindowsOpened
+from quorate.model.networks.node_departure import AskObligations
+from quorate.model.payments.channel import ChannelDrawn, ChannelOpened
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.services.service import OpenService, ServiceChanged
 from quorate.model.settlement import Settlement
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed, quoted
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, AskContract, AskStanding, PostResultPart, Standing, StandingEntry
 from quorate.model.units import KIB, Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn

@@ -14,12 +14,12 @@ from quorate.market.offer_fit import broken_terms, misfit
 from quorate.market.pricing import job_price_at_most, pays_split_vote, prices_for
 from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.model.agreement import EscrowOpened
-from quorate.model.channel import ChannelOpened
-from quorate.model.codec import decode
-from quorate.model.grant import did_of
 from quorate.model.network import TERM_MS_MAX
 from quorate.model.offer import Offer
+from quorate.model.payments.channel import ChannelOpened
+from quorate.model.serialization.codec import decode
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Millis
+from quorate.model.users.grant import did_of
 from quorate.node.node import Node
 from quorate.policy.facts import Question, job_facts
 from quorate.privacy.tiers import tier_of

@@ -15,8 +15,8 @@ from quorate.execute.functions.catalogue import CatalogueModel, models_of
 from quorate.execute.machine_memory import memory_available, memory_for_a_guest, memory_total, power_of_two_in
 from quorate.execute.pool.worker_count import slots_default
 from quorate.home.config import NodeConfig
-from quorate.model.device_profiles import NODE_BYTES, profile_named
 from quorate.model.network import LIMITS_MAX
+from quorate.model.nodes.device_profiles import NODE_BYTES, profile_named
 from quorate.model.units import MIB
 
 EVERYDAY_BYTES = 1024 * MIB

@@ -20,7 +20,7 @@ from quorate.errors import AboveCap
 from quorate.execute.machine_memory import CGROUPS, PROC, power_of_two_in
 from quorate.files.free_space import measure_free_bytes
 from quorate.home.config import NodeConfig
-from quorate.model.device_profiles import profile_named
+from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.units import KIB, MIB
 
 CARDS = Path("/sys/class/net")

@@ -9,9 +9,9 @@ from functools import partial
 from quorate.crypto.digests import blob_digest
 from quorate.errors import QuorateError
 from quorate.home.trust_store import TrustStore
-from quorate.model.grant import did_of
 from quorate.model.offer import CREDENTIALS_MAX
 from quorate.model.units import Digest
+from quorate.model.users.grant import did_of
 from quorate.node.node import Node
 from quorate.node.roles.provider.blob_readers import ANYBODY, add_reader
 from quorate.node.roles.provider.offer_publisher import OfferPublisher

@@ -17,7 +17,7 @@ from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSeal, DiskFull, QuorateError, QuotaReached, WorldError
 from quorate.execute.engine import BlockSource
 from quorate.execute.kinds import kind_of
-from quorate.model.dataset import (
+from quorate.model.job_parts.dataset import (
     CHUNK_BLOCKS,
     SEALED_BLOCK_BYTES,
     SEALED_CHUNK_BYTES,

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from quorate.enclave import messages
 from quorate.errors import WorldError
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

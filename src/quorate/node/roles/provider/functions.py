@@ -24,7 +24,7 @@ from quorate.execute.functions.worker import probed
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.warm_workers.templates import Templates
 from quorate.files.private import make_private_folder, replace_file, world_error
-from quorate.model.node_problems import NodeProblem
+from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import FUNCTIONS_MAX, FunctionOffer, Offer, Prices
 from quorate.model.units import AMOUNT_MAX, MIB, Digest
 from quorate.node.roles.provider.available_memory import require_room

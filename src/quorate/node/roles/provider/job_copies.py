@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from quorate.crypto.digests import blob_digest
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.job_copies import COPY_DAYS, AskJobCopy, JobCopyNews, KeepJobCopy
+from quorate.model.nodes.job_copies import COPY_DAYS, AskJobCopy, JobCopyNews, KeepJobCopy
 from quorate.model.protocols import rules_among
+from quorate.model.serialization.codec import decode
 from quorate.model.units import KIB, MIB
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

@@ -11,8 +11,8 @@ from quorate.execute.engine import Glimpse
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseState
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.live_log import PULSE_MS, STREAMS, AskLog, LogPart, Pulse, StreamName, WorkStage
+from quorate.model.runs.live_log import PULSE_MS, STREAMS, AskLog, LogPart, Pulse, StreamName, WorkStage
+from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS, HOUR_MS, Millis, NodeId
 from quorate.node.loop_turn import Turn

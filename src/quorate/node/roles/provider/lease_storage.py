@@ -17,9 +17,9 @@ from quorate.jobs.events import Abandoned
 from quorate.jobs.member import lease
 from quorate.jobs.member.lease import LeaseEvent, LeaseState
 from quorate.model.claim import Opening
-from quorate.model.codec import decode
 from quorate.model.effects import Effect
-from quorate.model.node_departure import Obligations
+from quorate.model.networks.node_departure import Obligations
+from quorate.model.serialization.codec import decode
 from quorate.model.transaction import ForceReveal
 from quorate.node.roles.provider.blob_readers import list_outputs, list_reader_rows
 from quorate.node.rows import pack

@@ -23,7 +23,7 @@ from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.resident_memory import ResidentMemory
 from quorate.model.program import NATIVE
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 from quorate.node.roles.provider.available_memory import EVERYDAY_BYTES
 

@@ -15,13 +15,13 @@ from quorate.jobs.ledger_refusals import format_refusal
 from quorate.market.offer_search import card_of, subjects_of
 from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Roster
-from quorate.model.codec import Value, decode, encode
 from quorate.model.effects import Post
 from quorate.model.offer import FunctionOffer, Offer, Prices
 from quorate.model.protocols import NEWEST, OLDEST, RULES
+from quorate.model.responses.views import NO_STAKE
+from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
-from quorate.model.views import NO_STAKE
 from quorate.node.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.selftest import same_but_dates, still_true

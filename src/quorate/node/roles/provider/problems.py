@@ -15,7 +15,7 @@ from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.runtimes.published import published
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.home.config import NodeConfig
-from quorate.model.node_problems import NodeProblem
+from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.model.units import MIB

@@ -27,10 +27,10 @@ from quorate.errors import DiskFull, QuotaReached, WorldError
 from quorate.execute.engine import Execution
 from quorate.files.private import make_private_folder, world_error
 from quorate.jobs.large_files import allows_large_results
-from quorate.model.codec import decode
-from quorate.model.dataset import CHUNK_BYTES, DataFile, DataSet, chunk_count
 from quorate.model.job import JobCore
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, LargeFiles
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, LargeFiles
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
 from quorate.node.data_set_store import DataStore, KeepTerms
 from quorate.node.roles.provider.data_sets import DataUnavailable

@@ -7,9 +7,9 @@ import asyncio
 from quorate.ledger.result_parts import is_large
 from quorate.ledger.status_codes import Status
 from quorate.model.claim import Opening
-from quorate.model.codec import Value
 from quorate.model.effects import Post
 from quorate.model.protocols import rules_among
+from quorate.model.serialization.codec import Value
 from quorate.model.transaction import RESULT_PART_BYTES, Answer, PostResultPart
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.node.loop_turn import Asker, Turn

@@ -26,18 +26,18 @@ from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.messaging.registry import VALUES, event_type
 from quorate.model.assignment import Assignment, Brief, CancelOrder
 from quorate.model.claim import INLINE_BYTES_MAX, Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
-from quorate.model.codec import Value, decode, encode, type_tag
-from quorate.model.dataset import DataUse
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.enclave import EnclaveChallenge
-from quorate.model.ledger_events import WindowsOpened
-from quorate.model.live_log import AskLog
-from quorate.model.node_departure import Obligations
-from quorate.model.node_problems import NodeProblem
+from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.job_parts.dataset import DataUse
+from quorate.model.networks.node_departure import Obligations
+from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import FunctionOffer, Offer
+from quorate.model.runs.live_log import AskLog
+from quorate.model.serialization.codec import Value, decode, encode, type_tag
 from quorate.model.settlement import Settlement
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import (
     POSTED_RESULT_BYTES_MAX,
     Answer,

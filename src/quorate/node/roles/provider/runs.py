@@ -31,8 +31,8 @@ from quorate.market.unfinished_runs import within_time
 from quorate.model.claim import ClaimBody
 from quorate.model.job import Job, JobCore
 from quorate.model.program import Program
-from quorate.model.run_use import RunUse
-from quorate.model.trap import FAILURES, RunStatus
+from quorate.model.runs.run_use import RunUse
+from quorate.model.runs.trap import FAILURES, RunStatus
 from quorate.model.units import DAY_MS, MIB, Digest
 from quorate.mpc.frames import Trio
 from quorate.node.bandwidth import bandwidth_of

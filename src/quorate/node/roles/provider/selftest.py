@@ -25,11 +25,11 @@ from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.wasm.engine_fingerprint import behaviour_of, read_second_vectors
 from quorate.home.config import NodeConfig
 from quorate.model.buying import FIRM
-from quorate.model.device_profiles import profile_named
 from quorate.model.network import LIMITS_MAX
+from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.offer import SIM_ENCLAVE, Offer, prices_of, tiers_of
 from quorate.model.program import RUNS_SECOND_ENGINE, TIER_LIMITS
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.build_manifest import own_build
 from quorate.node.roles.provider.capacity import offered_machine, steady

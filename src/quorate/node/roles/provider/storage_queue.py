@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable
 
 from quorate.market.slot_waits import TRANSFER_MS
-from quorate.model.dataset import DataUse, stored_bytes
+from quorate.model.job_parts.dataset import DataUse, stored_bytes
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable
 

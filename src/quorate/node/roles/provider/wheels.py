@@ -24,9 +24,9 @@ from quorate.execute.native.program import NO_PACKAGES, lock_of
 from quorate.execute.packages.cache import in_thread
 from quorate.execute.packages.conda import BIOCONDA_IS_OFF, locate_channel
 from quorate.execute.packages.file_store import PinnedPackage
-from quorate.model.environment_lock import BIOCONDA, EnvironmentLock
+from quorate.model.locks.environment_lock import BIOCONDA, EnvironmentLock
+from quorate.model.locks.wheel_lock import is_wheel
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.model.wheel_lock import is_wheel
 from quorate.node.node import Node
 from quorate.node.organisation_caps import PREPARING, OrganisationCaps
 from quorate.node.package_transfer import download, file_range, patience_s, wait_while

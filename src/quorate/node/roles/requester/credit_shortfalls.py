@@ -20,7 +20,7 @@ from quorate.jobs.requester.timeouts import phase_deadline
 from quorate.ledger.status_codes import Status
 from quorate.market.amount_formatting import in_credits
 from quorate.market.pricing import escrow_micro
-from quorate.model.money import Holdings
+from quorate.model.payments.money import Holdings
 from quorate.model.transaction import Answer, OpenEscrow
 from quorate.model.units import NodeId
 from quorate.node.ledger_client import LedgerClient

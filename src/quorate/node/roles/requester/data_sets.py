@@ -13,9 +13,9 @@ from quorate.access.caller import OWNER, Caller
 from quorate.crypto.data_sealing import use_of
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap, InvalidField, UnknownData
-from quorate.model.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
+from quorate.model.job_parts.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
+from quorate.model.responses.views import HeldData
 from quorate.model.units import Digest
-from quorate.model.views import HeldData
 from quorate.node.data_set_store import SETS_MAX, DataStore
 
 TENANT_SETS_MAX = SETS_MAX // 8

@@ -10,8 +10,7 @@ from quorate import errors
 from quorate.jobs.requester.state import JobState
 from quorate.ledger.evm import Unsigned, unfit_for_evm
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.evm import (
+from quorate.model.contracts.evm import (
     EVM_RESULT_BYTES_MAX,
     AskEvmSignature,
     EvmExhibit,
@@ -19,8 +18,9 @@ from quorate.model.evm import (
     EvmSignature,
     EvmSignatureGiven,
 )
-from quorate.model.output import Output
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.model.validators import ValidatorSet
 from quorate.node.loop_turn import Turn

@@ -11,9 +11,9 @@ from quorate.jobs.requester.state import JobState
 from quorate.messaging.blob_pieces import PIECED_BLOB_BYTES_MAX
 from quorate.model.effects import Send
 from quorate.model.job import Job
-from quorate.model.signed_statements import INLINE_BLOB_BYTES_MAX
+from quorate.model.runs.workspace import RUN_INPUT
+from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import Digest, NodeId
-from quorate.model.workspace import RUN_INPUT
 from quorate.node.loop_turn import Turn
 from quorate.ports import Blobs
 from quorate.privacy.tiers import tier_of

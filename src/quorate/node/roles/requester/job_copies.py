@@ -32,8 +32,8 @@ from quorate.jobs.requester.statements import collect_reveals
 from quorate.ledger.result_parts import is_large
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.effects import Effect
-from quorate.model.job_copies import COPY_BYTES_MAX, COPY_DAYS, AskJobCopy, JobCopyNews, KeepJobCopy
-from quorate.model.ledger_copies import NO_ID
+from quorate.model.nodes.job_copies import COPY_BYTES_MAX, COPY_DAYS, AskJobCopy, JobCopyNews, KeepJobCopy
+from quorate.model.nodes.ledger_copies import NO_ID
 from quorate.model.protocols import rules_among
 from quorate.model.units import DAY_MS, KIB, Digest, NodeId
 from quorate.node.loop_turn import Turn, in_turn

@@ -11,7 +11,7 @@ import msgspec
 
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.timeline import classify_vote
-from quorate.model.monitoring_views import PERIODS_KEPT, Period, PeriodCount
+from quorate.model.responses.monitoring_views import PERIODS_KEPT, Period, PeriodCount
 from quorate.model.units import HOUR_MS, MicroCredits
 from quorate.node.retention.expiry_index import ExpiryIndex
 from quorate.node.roles.requester.job_history import Accounts

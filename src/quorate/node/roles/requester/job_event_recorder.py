@@ -8,8 +8,8 @@ from functools import partial
 
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.timeline import build_timeline, classify_vote
-from quorate.model.monitoring_views import StepView
 from quorate.model.outcome import ENDINGS
+from quorate.model.responses.monitoring_views import StepView
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.requester.job_counters import add_to_counts, sums_of

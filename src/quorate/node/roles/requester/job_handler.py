@@ -29,12 +29,12 @@ from quorate.market.placement import require_here
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.job_listing import JobFilter, checked_name
-from quorate.model.live_log import StreamName
-from quorate.model.market_views import MarketFilter, MarketOrder, MarketView
 from quorate.model.outcome import Outcome, Receipt
+from quorate.model.responses.market_views import MarketFilter, MarketOrder, MarketView
+from quorate.model.responses.views import Explanation, JobList, JobView, LiveView, NetworkView, OwnMachine, Quote
+from quorate.model.runs.live_log import StreamName
 from quorate.model.submission import Accepted, Await, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
-from quorate.model.views import Explanation, JobList, JobView, LiveView, NetworkView, OwnMachine, Quote
 from quorate.node.blob_fetcher import BlobStore
 from quorate.node.key_handler import KeyHandler
 from quorate.node.loop_turn import Turn, in_steps, in_turn

@@ -11,8 +11,8 @@ from quorate.jobs.requester.state import JobEvent, JobState
 from quorate.model.effects import Effect
 from quorate.model.job_listing import JobFilter
 from quorate.model.outcome import ENDINGS
+from quorate.model.responses.views import JobList, JobView
 from quorate.model.units import NodeId
-from quorate.model.views import JobList, JobView
 from quorate.node.retention.expiry_index import Thing
 from quorate.node.roles.requester.lost_jobs import LostJobs
 from quorate.node.rows import beginnings, unpack

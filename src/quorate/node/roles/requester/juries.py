@@ -26,11 +26,11 @@ from quorate.market.matching import term_ms
 from quorate.market.pricing import spend_at_most
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.agreement import Agreement
-from quorate.model.codec import Value, decode
 from quorate.model.dispute import JOB_BYTES_MAX, AskCase, AskExhibits, Case, CaseNews, Refuted
 from quorate.model.job import Job
+from quorate.model.responses.views import JobView
+from quorate.model.serialization.codec import Value, decode
 from quorate.model.units import Digest, JobId, Millis, NodeId
-from quorate.model.views import JobView
 from quorate.node.ledger_client import ledger_silent
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

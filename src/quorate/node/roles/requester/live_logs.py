@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.timeouts import QUIET_MS
 from quorate.model.effects import Send
-from quorate.model.live_log import PULSE_MS, STREAMS, TAIL_BYTES, AskLog, LogPart, Pulse, StreamName
+from quorate.model.responses.views import LivePart, LiveView, MemberPulse
+from quorate.model.runs.live_log import PULSE_MS, STREAMS, TAIL_BYTES, AskLog, LogPart, Pulse, StreamName
 from quorate.model.units import MIB, JobId, Millis, NodeId
-from quorate.model.views import LivePart, LiveView, MemberPulse
 
 JOBS_MAX = 1_024
 JOB_BYTES_MAX = MIB

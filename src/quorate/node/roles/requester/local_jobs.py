@@ -21,10 +21,10 @@ from quorate.execute.runtimes.published import fit_capabilities
 from quorate.jobs.member.lease import is_at_work
 from quorate.jobs.requester.state import JobEvent, JobState, OwnRunEnded
 from quorate.model.effects import Effect, Run
-from quorate.model.live_log import STREAMS, StreamName
 from quorate.model.offer import DeviceClass, Offer
+from quorate.model.responses.views import LivePart, LiveView, MemberPulse, OwnMachine
+from quorate.model.runs.live_log import STREAMS, StreamName
 from quorate.model.units import HOUR_MS, Digest
-from quorate.model.views import LivePart, LiveView, MemberPulse, OwnMachine
 from quorate.node.data_set_store import KeepTerms
 from quorate.node.fault_log import ends_node
 from quorate.node.node import Node

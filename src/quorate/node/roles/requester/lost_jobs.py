@@ -15,9 +15,9 @@ import msgspec
 
 from quorate.errors import QuorateError, UnknownJob
 from quorate.market.amount_formatting import in_credits
+from quorate.model.responses.views import LOST, JobView
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS, NodeId
-from quorate.model.views import LOST, JobView
 from quorate.node.ledger_client import LedgerClient
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node

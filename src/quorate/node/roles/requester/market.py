@@ -14,12 +14,12 @@ from quorate.market.offer_book import Listing
 from quorate.market.offer_search import ANY, Wanted, distance, function_subject, tier_subject
 from quorate.market.price_survey import medians, wares
 from quorate.market.pricing import job_price_at_most, priced
-from quorate.model.codec import decode
-from quorate.model.discovery import WANTED
 from quorate.model.job import PrivacyWord
-from quorate.model.market_views import MarketFilter, MarketOffer, MarketOrder, MarketView
+from quorate.model.market.discovery import WANTED
 from quorate.model.offer import Offer
-from quorate.model.views import RankedNode
+from quorate.model.responses.market_views import MarketFilter, MarketOffer, MarketOrder, MarketView
+from quorate.model.responses.views import RankedNode
+from quorate.model.serialization.codec import decode
 from quorate.node.roles.requester.role import Requester
 from quorate.privacy.tiers import TIERS
 

@@ -16,8 +16,8 @@ from quorate.jobs.explain import explain
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.timeline import build_timeline, classify_vote
 from quorate.model.agreement import EscrowOpened, RosterEntry
-from quorate.model.codec import decode
-from quorate.model.monitoring_views import (
+from quorate.model.offer import Offer, prices_of
+from quorate.model.responses.monitoring_views import (
     Counts,
     FunctionView,
     JobChange,
@@ -27,9 +27,9 @@ from quorate.model.monitoring_views import (
     ProviderView,
     Timeline,
 )
-from quorate.model.offer import Offer, prices_of
+from quorate.model.responses.views import JobView
+from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId, MicroCredits, NodeId
-from quorate.model.views import JobView
 from quorate.node.roles.requester.job_counters import counted
 from quorate.node.roles.requester.job_feed import EVERY_JOB, FEED_DAYS
 from quorate.node.roles.requester.job_history import Accounts

@@ -11,7 +11,7 @@ from quorate.market.matching import Removal
 from quorate.market.offer_book import Listing
 from quorate.model.buying import STOPPABLE
 from quorate.model.job import JobCore
-from quorate.model.policy_views import FactsWanted, PolicyFacts, ShownOffer
+from quorate.model.responses.policy_views import FactsWanted, PolicyFacts, ShownOffer
 from quorate.model.units import NodeId
 from quorate.node.node import Node
 from quorate.node.roles.requester.buying.credentials import Presentations

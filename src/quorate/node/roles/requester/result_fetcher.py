@@ -23,9 +23,9 @@ from quorate.errors import DiskFull, InvalidField, NotFinished, QuorateError, Re
 from quorate.jobs.large_files import allows_large_results
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.statements import collect_reveals
-from quorate.model.codec import decode
-from quorate.model.dataset import SEALED_CHUNK_BYTES, ChunkList
-from quorate.model.large_files import INLINE_TOTAL_BYTES_MAX
+from quorate.model.job_parts.dataset import SEALED_CHUNK_BYTES, ChunkList
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
+from quorate.model.serialization.codec import decode
 from quorate.model.units import DAY_MS, HOUR_MS, MIB, Digest, NodeId
 from quorate.node.bandwidth import bandwidth_of
 from quorate.node.data_set_store import FETCHED_DAYS, KeepTerms

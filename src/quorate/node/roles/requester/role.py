@@ -39,17 +39,17 @@ from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
 from quorate.model.claim import Commit, Delivery, ForwardOpening, Opening
-from quorate.model.codec import Value, decode, type_tag
 from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
 from quorate.model.enclave import MemberEvidence
-from quorate.model.live_log import LogPart, Pulse
-from quorate.model.node_departure import Obligations
-from quorate.model.node_problems import NodeProblem
+from quorate.model.market.preemption import Stopping
+from quorate.model.networks.node_departure import Obligations
+from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import DeviceClass, Offer
-from quorate.model.preemption import Stopping
+from quorate.model.runs.live_log import LogPart, Pulse
+from quorate.model.serialization.codec import Value, decode, type_tag
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Hello, Proven, Signed
+from quorate.model.signing.signed_statements import Hello, Proven, Signed
 from quorate.model.transaction import Answer, AskContract, Cancel, OpenEscrow, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.node.bandwidth import cap_of_results

@@ -20,13 +20,13 @@ from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import list_own_statements
 from quorate.jobs.requester.timeouts import ADVICE, name_running_timeout
 from quorate.model.agreement import Agreement, Roster
-from quorate.model.identity import KeyBundle
-from quorate.model.key_recovery import KeysProof
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
-from quorate.model.signed_statements import Proven, Signed
+from quorate.model.responses.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.submission import Draw, Draws
 from quorate.model.units import Digest, MicroCredits, Millis
-from quorate.model.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
+from quorate.model.users.key_recovery import KeysProof
 from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.privacy.tiers import tier_of

@@ -15,7 +15,7 @@ from quorate.errors import QuorateError
 from quorate.execute.native.local_tools import ZSTD_WHEEL
 from quorate.execute.native.program import lock_of
 from quorate.execute.packages.file_store import PackageFiles, PinnedPackage
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.units import Digest, NodeId
 from quorate.node.package_transfer import file_range, wait_while
 from quorate.node.roles.requester.role import Requester

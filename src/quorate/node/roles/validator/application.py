@@ -22,7 +22,7 @@ from quorate.ledger.consensus_entries import EntryReader
 from quorate.ledger.rule import AuthenticatedTx, BlockContext
 from quorate.ledger.snapshot import pack_snapshot
 from quorate.ledger.validator_set import VALIDATOR
-from quorate.model.consensus_port_types import Agreed, Extension, Proposal, SnapshotOffer
+from quorate.model.nodes.consensus_port_types import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.transaction import Register
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB, NodeId
 from quorate.node.fault_log import ends_node

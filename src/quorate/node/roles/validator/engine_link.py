@@ -8,7 +8,7 @@ from functools import partial
 
 from quorate.ledger.validator_set import VALIDATOR
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.codec import decode
+from quorate.model.serialization.codec import decode
 from quorate.model.units import NodeId
 from quorate.model.validators import AskEngine, EngineAnswer
 from quorate.node.loop_turn import Turn

@@ -25,12 +25,12 @@ from quorate.ledger.rule import AuthenticatedTx, ProofCheck
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.ledger.validator_changes import awaits_endorsement
-from quorate.model.codec import Value
 from quorate.model.effects import Post
-from quorate.model.signed_statements import quoted
+from quorate.model.networks.upgrade import Upgrade
+from quorate.model.serialization.codec import Value
+from quorate.model.signing.signed_statements import quoted
 from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import MIB, Millis, NodeId
-from quorate.model.upgrade import Upgrade
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

@@ -16,7 +16,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.archive import ROW_KINDS, TILE_KIND, ignored_from_ms
-from quorate.model.consensus_port_types import SnapshotOffer
+from quorate.model.nodes.consensus_port_types import SnapshotOffer
 from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.node.roles.ledger.block_store import height_key
 from quorate.node.roles.validator.app_hash import CommittedState, Offered

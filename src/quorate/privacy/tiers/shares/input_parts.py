@@ -15,7 +15,7 @@ from quorate.crypto.sealing import InputSecret, check_out_key, open_input, out_k
 from quorate.crypto.wrapping import unwrap
 from quorate.errors import BadCommitment, BadSeal
 from quorate.model.job import InputPart, Job
-from quorate.model.mpc_session import PLACES
+from quorate.model.shares.mpc_session import PLACES
 from quorate.model.units import Digest
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers.sealed import input_info

@@ -18,12 +18,12 @@ from quorate.crypto.sealing import sealed_bytes
 from quorate.crypto.signing import node_id, verify
 from quorate.crypto.wrapping import WrapInfo, seal_key_digest, unwrap, wrap, wrap_info
 from quorate.errors import BadCommitment, BadPlan, BadSeal, BadSignature, MalformedBytes, OwnerShape
-from quorate.model.codec import decode
 from quorate.model.job import Job, JobCore
-from quorate.model.mpc_owners import CONSENT_DOMAIN, Gathering, OwnerKeys, OwnersProposal, SignedConsent
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.offer import Offer
-from quorate.model.sentence_wording import Wording
+from quorate.model.sentences.sentence_wording import Wording
+from quorate.model.serialization.codec import decode
+from quorate.model.shares.mpc_owners import CONSENT_DOMAIN, Gathering, OwnerKeys, OwnersProposal, SignedConsent
 from quorate.model.units import Digest, NodeId
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.schedule import ELEMENT_BYTES

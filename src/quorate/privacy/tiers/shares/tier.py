@@ -14,15 +14,15 @@ from quorate.crypto.sealing import SALT_BYTES, InputSecret, log_tag, result_tag,
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadCommitment, BadPlan, BadSeal, ContradictoryOptions, InvalidField
 from quorate.execute.engine import Execution
-from quorate.model.codec import decode, encode
 from quorate.model.job import PARTS, Job, JobCore
-from quorate.model.mpc_owners import has_owners, plan_in
-from quorate.model.mpc_plan import Plan, PlanInput, PlanStep
-from quorate.model.mpc_session import PLACES, SessionRecord
-from quorate.model.output import Output
-from quorate.model.sentence_wording import SHOWN, Wording
+from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.responses.views import SessionQuote
+from quorate.model.runs.output import Output
+from quorate.model.sentences.sentence_wording import SHOWN, Wording
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_owners import has_owners, plan_in
+from quorate.model.shares.mpc_session import PLACES, SessionRecord
 from quorate.model.units import DIGEST_BYTES, Digest
-from quorate.model.views import SessionQuote
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket, claim, plain_outcome
 from quorate.privacy.tier import Dealing, JobKeys, OpenedInput, Place, PlanInputs, Sealed
 from quorate.privacy.tiers.sealed import HiddenInput, SealedMember, SealedOwner, SealedPublic, output_info

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, BodyPool, Caller, Scope
-from quorate.model.money import MoneyOrder
-from quorate.model.note import NotePage, NoteQuestion, NoteSpending
-from quorate.model.service_receipt import RecordProof
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.payments.note import NotePage, NoteQuestion, NoteSpending
+from quorate.model.services.service_receipt import RecordProof
 from quorate.model.units import MIB
 
 if TYPE_CHECKING:

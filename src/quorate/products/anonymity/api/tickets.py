@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.money import MoneyOrder
-from quorate.model.ticket import Redemption, SignTicket, TicketAmount, TicketSales, TicketTerms
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.payments.ticket import Redemption, SignTicket, TicketAmount, TicketSales, TicketTerms
 
 if TYPE_CHECKING:
     from quorate.products.anonymity.node.ticket_issuer import Issuer

@@ -20,8 +20,8 @@ from quorate.client.client import Client
 from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.crypto.digests import value_digest
 from quorate.home.config import home_folder
-from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
-from quorate.model.ticket import AMOUNTS_MICRO
+from quorate.model.payments.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NOTE_FEE_MICRO
+from quorate.model.payments.ticket import AMOUNTS_MICRO
 from quorate.products.anonymity.client.notes.client import Notes
 from quorate.products.anonymity.client.notes.views import OwnNoteView
 

@@ -12,7 +12,7 @@ from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
-from quorate.model.ticket import AMOUNTS_MICRO, PUZZLE_BITS_MAX, TicketTerms
+from quorate.model.payments.ticket import AMOUNTS_MICRO, PUZZLE_BITS_MAX, TicketTerms
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

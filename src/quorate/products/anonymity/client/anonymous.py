@@ -19,7 +19,7 @@ from quorate.client.keys.sealing import Parties
 from quorate.client.node_address import api_client_for
 from quorate.errors import ContradictoryOptions, NoCrowd, NoTicket, PolicyRefused
 from quorate.home.config import home_folder, load_genesis
-from quorate.model.job_labels import UNLABELLED
+from quorate.model.job_parts.job_labels import UNLABELLED
 from quorate.model.network import Genesis
 from quorate.model.units import MicroCredits
 from quorate.products.anonymity.client.notes.files import FOLDER, NoteFolder

@@ -32,7 +32,7 @@ from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.files.keys import read_secret, write_secret
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.identity import DEFAULT_SUITE, Suite
+from quorate.model.signing.identity import DEFAULT_SUITE, Suite
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import MicroCredits, Millis, NodeId
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from quorate import errors
 from quorate.ledger.rate_limits import REGISTRATIONS
-from quorate.model.money import MoneyOrder
-from quorate.model.ticket import TicketTerms
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.payments.ticket import TicketTerms
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.access.tenant_usage import TenantUsage

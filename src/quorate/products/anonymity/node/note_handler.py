@@ -19,9 +19,8 @@ from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import type_tag, type_tag_in
-from quorate.model.money import MoneyOrder
-from quorate.model.note import (
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.payments.note import (
     NOTE_FEE_MICRO,
     AddNote,
     AskNotes,
@@ -35,9 +34,10 @@ from quorate.model.note import (
     ShieldPayouts,
     SpendNote,
 )
-from quorate.model.service_receipt import RecordProof
-from quorate.model.signed_statements import Proven
-from quorate.model.ticket import TicketTerms
+from quorate.model.payments.ticket import TicketTerms
+from quorate.model.serialization.codec import type_tag, type_tag_in
+from quorate.model.services.service_receipt import RecordProof
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
 from quorate.node.ledger_client import LedgerClient, ledger_silent

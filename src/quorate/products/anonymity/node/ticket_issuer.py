@@ -19,11 +19,8 @@ from quorate.ledger.transactions import read_transaction
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.envelopes import Message
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.codec import decode, type_tag, type_tag_in
-from quorate.model.money import MoneyOrder
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Proven
-from quorate.model.ticket import (
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.payments.ticket import (
     AMOUNTS_MICRO,
     EPOCH_MS,
     MODULUS_BYTES,
@@ -38,6 +35,9 @@ from quorate.model.ticket import (
     TicketsSold,
     valid_until_ms,
 )
+from quorate.model.serialization.codec import decode, type_tag, type_tag_in
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
 from quorate.node.ledger_client import LedgerClient, ledger_silent

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 import msgspec
 
 from quorate.errors import BrokenLog, Gone, InvalidField, LogForked, UnknownCase, WorldError
-from quorate.model.audit_views import CaseLineage, FoundEntries, FoundEntry, IndexView, LogReport
+from quorate.model.responses.audit_views import CaseLineage, FoundEntries, FoundEntry, IndexView, LogReport
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.text_store import TextStore

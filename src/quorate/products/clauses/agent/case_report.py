@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from quorate.errors import Gone
 from quorate.market.amount_formatting import in_credits
-from quorate.model.case_views import CaseLine, CaseStanding, CaseView
+from quorate.model.responses.case_views import CaseLine, CaseStanding, CaseView
 from quorate.products.clauses.agent.case_files import CaseFiles
 from quorate.products.clauses.rules import log_entries as kinds
 from quorate.products.clauses.rules.case_state import CaseState, StepRun

@@ -11,8 +11,8 @@ from quorate.client.client import Client
 from quorate.crypto.signing import Identity
 from quorate.errors import DiskFull
 from quorate.home.trust_store import TrustStore
-from quorate.model.anchor import Anchored
-from quorate.model.identity import KeyBundle
+from quorate.model.history.anchor import Anchored
+from quorate.model.signing.identity import KeyBundle
 from quorate.ports import Clock, Folder, Row, Store
 from quorate.products.clauses.audit.attachments import LogFiles
 from quorate.products.clauses.rules.log_entries import Entry, entry_bytes, entry_of

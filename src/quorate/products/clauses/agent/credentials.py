@@ -6,7 +6,7 @@ from asyncio import to_thread
 
 from quorate.client.credentials.store import CredentialStore
 from quorate.credentials.token_parser import read_credential
-from quorate.model.credential_views import (
+from quorate.model.responses.credential_views import (
     CredentialCheck,
     CredentialFile,
     CredentialList,

@@ -9,7 +9,7 @@ from typing import Literal
 import msgspec
 
 from quorate.errors import BadEvent, EventConflict, InvalidField, QuorateError, UserError, WorldError
-from quorate.model.case_views import EventAnswer, EventEffect
+from quorate.model.responses.case_views import EventAnswer, EventEffect
 from quorate.ports import Row
 from quorate.products.clauses.agent.case_files import CaseFiles
 from quorate.products.clauses.agent.cases import Cases

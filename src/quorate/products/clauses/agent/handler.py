@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from quorate.access.caller import Caller, Scope
 from quorate.errors import IdempotencyConflict, InvalidField
-from quorate.model.case_views import (
+from quorate.model.responses.case_views import (
     AgentView,
     CaseList,
     CaseView,

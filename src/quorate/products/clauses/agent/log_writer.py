@@ -15,11 +15,11 @@ from typing import TypeVar
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.errors import BrokenLog, DiskFull, LogForked, MissingKey, QuorateError, UnknownBlob, WorldError
 from quorate.messaging.signed_transactions import signed_order
-from quorate.model.anchor import Anchor, Anchored, AnchorProof
-from quorate.model.audit_views import LogView
-from quorate.model.codec import decode, encode
-from quorate.model.grant import did_of
+from quorate.model.history.anchor import Anchor, Anchored, AnchorProof
+from quorate.model.responses.audit_views import LogView
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.api import logs
 from quorate.products.clauses.api.logs import LogHandler

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from quorate.errors import BadCommitment
 from quorate.market.amount_formatting import in_credits
-from quorate.model.codec import encode
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import encode
 from quorate.model.units import DAY_MS
 from quorate.ports import Row
 from quorate.products.clauses.agent.case_files import CaseFiles

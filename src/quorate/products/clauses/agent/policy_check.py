@@ -16,7 +16,7 @@ from quorate.client.draft import Draft
 from quorate.client.policies import ProvenQuestion
 from quorate.credentials.evidence_bundle import evidence_bundle_of
 from quorate.home.trust_store import TrustStore
-from quorate.model.policy_views import PolicyChange, PolicyComparison, PolicyVerdict, TriedPlace, TriedPolicy
+from quorate.model.responses.policy_views import PolicyChange, PolicyComparison, PolicyVerdict, TriedPlace, TriedPolicy
 from quorate.policy.facts import JobQuestion, job_facts
 from quorate.policy.job_start import JobRuling, judged, shadow_lines
 from quorate.policy.lint import differs, facts_given, reviewed, supposed, tried, under, warnings_of

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from quorate.access.caller import Caller
-from quorate.model.codec import decode
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import decode
 from quorate.node.policies import reader_facts
 from quorate.policy.facts import Question, job_facts
 from quorate.policy.rules import decide

@@ -19,12 +19,12 @@ from quorate.client.draft import Draft
 from quorate.client.local.local_run import arun_here, require_providers_sandbox
 from quorate.client.results.array_elements import elements_of
 from quorate.errors import BadExport, BrokenLog, Gone, InvalidField, NotAllowed, RerunDiffers
-from quorate.model.audit_views import RerunOrder, RerunView
-from quorate.model.codec import decode, encode
 from quorate.model.job import JobCore
 from quorate.model.outcome import Receipt
-from quorate.model.output import Output
-from quorate.model.workspace import RunFile
+from quorate.model.responses.audit_views import RerunOrder, RerunView
+from quorate.model.runs.output import Output
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.codec import decode, encode
 from quorate.products.clauses.agent.auditor import Auditor, gone
 from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.drafts import run_builder

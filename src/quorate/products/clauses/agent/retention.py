@@ -14,7 +14,7 @@ from itertools import groupby
 
 from quorate.api import endpoints
 from quorate.errors import ContradictoryOptions, InvalidField, NotFinished, QuorateError, UnknownBlob
-from quorate.model.audit_views import DeletionOrder, Deletions
+from quorate.model.responses.audit_views import DeletionOrder, Deletions
 from quorate.products.clauses.agent.auditor import Auditor, files_of
 from quorate.products.clauses.agent.cases import Cases
 from quorate.products.clauses.agent.context import AgentContext

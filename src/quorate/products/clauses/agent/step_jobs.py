@@ -11,9 +11,9 @@ from quorate import errors
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results.result import Result
-from quorate.model.codec import encode
-from quorate.model.job_labels import Cause
+from quorate.model.job_parts.job_labels import Cause
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import encode
 from quorate.model.units import JobId
 from quorate.products.clauses.agent.case_files import CaseFiles
 from quorate.products.clauses.agent.context import AgentContext

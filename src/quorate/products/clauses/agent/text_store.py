@@ -8,7 +8,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.errors import BadText, PolicyRefused, StaleText, UnknownClause
-from quorate.model.case_views import TextKind, TextState
+from quorate.model.responses.case_views import TextKind, TextState
 from quorate.policy.read import EmergencyOrder, policy_warnings
 from quorate.policy.rulebook import content_of
 from quorate.ports import Row

@@ -8,10 +8,10 @@ import msgspec
 
 from quorate.crypto.sealing import seal_to
 from quorate.errors import BadContract, BadSignature, Gone, LogForked, NotAllowed, NotFinished, UnknownContract
-from quorate.model.codec import decode
-from quorate.model.grant import account_of
 from quorate.model.outcome import Receipt
-from quorate.model.witness_views import CosignedNote, CosignedNotes, Heard
+from quorate.model.responses.witness_views import CosignedNote, CosignedNotes, Heard
+from quorate.model.serialization.codec import decode
+from quorate.model.users.grant import account_of
 from quorate.ports import Row
 from quorate.products.clauses.agent.cases import Cases
 from quorate.products.clauses.agent.context import AgentContext

@@ -8,7 +8,7 @@ import msgspec
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.api.http_forms import Parameters
-from quorate.model.audit_views import (
+from quorate.model.responses.audit_views import (
     CaseLineage,
     DeletionOrder,
     Deletions,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.credential_views import (
+from quorate.model.responses.credential_views import (
     CredentialCheck,
     CredentialFile,
     CredentialList,

@@ -11,9 +11,9 @@ import msgspec
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, digest_named
 from quorate.api.http_forms import Parameters
-from quorate.model.anchor import AnchorProof
-from quorate.model.audit_views import LogView
-from quorate.model.money import MoneyOrder
+from quorate.model.history.anchor import AnchorProof
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.responses.audit_views import LogView
 from quorate.model.units import NodeId
 from quorate.products.clauses.api.agent_relay import RELAY
 

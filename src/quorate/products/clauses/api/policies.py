@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
-from quorate.model.policy_views import PolicyComparison, PolicyText, PolicyTrial, PolicyVerdict, TriedPolicy
+from quorate.model.responses.policy_views import PolicyComparison, PolicyText, PolicyTrial, PolicyVerdict, TriedPolicy
 from quorate.products.clauses.api.agent_relay import RELAY
 
 

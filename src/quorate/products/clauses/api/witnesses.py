@@ -6,8 +6,8 @@ from __future__ import annotations
 from typing import Protocol
 
 from quorate.api.endpoints.registry import ApiRole, BodyPool, Caller, Scope
+from quorate.model.responses.witness_views import CosignedNotes, Heard
 from quorate.model.units import MIB
-from quorate.model.witness_views import CosignedNotes, Heard
 from quorate.products.clauses.api.agent_relay import RELAY
 
 

@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from quorate.credentials.dids import document_bytes
 from quorate.errors import BrokenLog, InvalidField
-from quorate.model.anchor import Anchored, AnchorProof
-from quorate.model.codec import decode, encode
+from quorate.model.history.anchor import Anchored, AnchorProof
 from quorate.model.network import Genesis
-from quorate.model.witness_views import CosignedNote
+from quorate.model.responses.witness_views import CosignedNote
+from quorate.model.serialization.codec import decode, encode
 from quorate.products.clauses.audit.case_check import CaseRecords, check_case
 from quorate.products.clauses.audit.in_toto import statements_of
 from quorate.products.clauses.audit.log import AuditLog

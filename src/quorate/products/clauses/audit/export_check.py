@@ -19,9 +19,9 @@ from quorate.credentials.dids import documents_of
 from quorate.credentials.verify import TrustFiles
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadExport, MalformedBytes, MissingExtra, OtherVersion, QuorateError
-from quorate.model.anchor import AnchorProof
-from quorate.model.codec import decode, entry_in, type_tag_in
+from quorate.model.history.anchor import AnchorProof
 from quorate.model.network import read_genesis
+from quorate.model.serialization.codec import decode, entry_in, type_tag_in
 from quorate.model.units import Digest
 from quorate.products.clauses.audit import long_term_signature, signed_checkpoints
 from quorate.products.clauses.audit.case_check import CaseCheck, CaseLink, CaseRecords, check_case, invalid

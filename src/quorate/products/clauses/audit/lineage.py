@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from quorate.model.audit_views import LineageLink, LineageRole
+from quorate.model.responses.audit_views import LineageLink, LineageRole
 from quorate.products.clauses.audit.entry_files import line_of
 from quorate.products.clauses.rules import log_entries as kinds
 from quorate.products.clauses.rules.log_entries import Entry

@@ -12,10 +12,10 @@ from quorate.crypto.checkpoints import ValidatorHistory, last_era
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BrokenLog, QuorateError
-from quorate.model.anchor import Anchored, AnchorProof
-from quorate.model.grant import did_of
+from quorate.model.history.anchor import Anchored, AnchorProof
 from quorate.model.network import Genesis
 from quorate.model.units import Digest
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.audit.signed_checkpoints import TreeHead
 from quorate.products.clauses.rules.log_entries import NO_LABELS, Entry, LogOpened, file_name
 from quorate.receipt.events import verify_event

@@ -12,7 +12,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import render
 from quorate.client.formatting.units import plural
-from quorate.model.audit_views import EntryKind
+from quorate.model.responses.audit_views import EntryKind
 from quorate.products.clauses.audit.entry_files import date_of
 from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
 from quorate.products.clauses.client.audits import Audits

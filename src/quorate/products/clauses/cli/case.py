@@ -16,7 +16,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.output_files import write_whole
-from quorate.model.case_views import CaseLine, CaseStanding, CaseView
+from quorate.model.responses.case_views import CaseLine, CaseStanding, CaseView
 from quorate.products.clauses.audit.manifest import contents_of
 from quorate.products.clauses.audit.zips import unzipped
 from quorate.products.clauses.cli import rerun

@@ -17,7 +17,7 @@ from quorate.client.typed_numbers import span_ms
 from quorate.client.wall_clock import now_ms
 from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits
-from quorate.model.contract import ID_BYTES
+from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.units import DAY_MS
 from quorate.products.clauses.client import covers
 from quorate.products.clauses.client.covers import cover_called, read_cover

@@ -25,8 +25,8 @@ from quorate.errors import quote_word
 from quorate.home.config import home_folder
 from quorate.home.paths import has_listener, has_no_user, home_path, is_of_tenant
 from quorate.home.trust_store import TrustStore
-from quorate.model.grant import DID
-from quorate.model.policy_views import PolicyView
+from quorate.model.responses.policy_views import PolicyView
+from quorate.model.users.grant import DID
 from quorate.policy.facts import Fields, JobQuestion
 from quorate.policy.lint import facts_given, reviewed, supposed, tried, warnings_of
 from quorate.policy.read import Policy, is_order, read_order, read_policy, unbound_names

@@ -15,9 +15,9 @@ from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.client.pseudonyms import fund_pseudonym, new_pseudonym, open_pseudonym
 from quorate.client.wall_clock import now_ms
 from quorate.errors import InvalidField, MissingKey, UnknownContract
-from quorate.model.contract import ID_BYTES
-from quorate.model.grant import did_of
+from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.units import DAY_MS
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.cli.template_fields import filled
 from quorate.products.clauses.client import covers
 from quorate.products.clauses.rules.cover import CoverTerms, KeyedTerms

@@ -10,8 +10,8 @@ from quorate.client.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.files.script_source import python_source
-from quorate.model.wheel_lock import WheelLock
-from quorate.model.workspace import PACKAGES
+from quorate.model.locks.wheel_lock import WheelLock
+from quorate.model.runs.workspace import PACKAGES
 from quorate.products.clauses.cli.named_files import named_file
 from quorate.products.clauses.rules.clause import Clause, Step
 from quorate.products.clauses.rules.log_entries import file_name

@@ -19,8 +19,8 @@ from quorate.client.signed_text_files import text_at
 from quorate.files.saved_text import read_text
 from quorate.home.config import home_folder
 from quorate.home.paths import DOOR, is_local
-from quorate.model.access import DoorAddress
 from quorate.model.text_encodings import plain_bytes
+from quorate.model.users.access import DoorAddress
 from quorate.policy.read import read_policy
 from quorate.products.clauses.audit.signed_checkpoints import NOTE_BYTES_MAX, log_point
 from quorate.products.clauses.witness.policy import WitnessPolicy, warning_of_operators

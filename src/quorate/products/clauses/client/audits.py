@@ -10,7 +10,7 @@ import msgspec
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.unset import UNSET, drop_unset
 from quorate.errors import InvalidField
-from quorate.model.audit_views import (
+from quorate.model.responses.audit_views import (
     CaseLineage,
     DeletionOrder,
     Deletions,

@@ -12,7 +12,7 @@ from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.errors import InvalidField
 from quorate.home.paths import AGENT_SOCKET
-from quorate.model.case_views import (
+from quorate.model.responses.case_views import (
     AgentView,
     CaseList,
     CaseStanding,
@@ -24,9 +24,9 @@ from quorate.model.case_views import (
     TextOrder,
     TextView,
 )
-from quorate.model.json_form import EXACT_MAX
-from quorate.model.policy_views import PolicyComparison, PolicyText
-from quorate.model.workspace import RunFile
+from quorate.model.responses.policy_views import PolicyComparison, PolicyText
+from quorate.model.runs.workspace import RunFile
+from quorate.model.serialization.json_form import EXACT_MAX
 from quorate.node.deployment.agents import agent_folder
 from quorate.products.clauses.api import clauses as endpoints
 from quorate.products.clauses.api import exports, policies

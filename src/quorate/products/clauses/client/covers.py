@@ -12,9 +12,9 @@ from quorate.client.keys.keyring import USER, pseudonym_keyring
 from quorate.files.private import make_private_folder, replace_file
 from quorate.language.state import ContractState
 from quorate.market.amount_formatting import in_credits
-from quorate.model.grant import account_of
 from quorate.model.transaction import Head
 from quorate.model.units import DAY_MS, NodeId
+from quorate.model.users.grant import account_of
 from quorate.products.clauses.rules.cover import CoverState, CoverTerms, KeyedTerms, first_state, program_of, terms_of
 
 FOLDER = "covers"

@@ -8,11 +8,11 @@ from contextlib import suppress
 from quorate.errors import QuorateError, UnreadableFile
 from quorate.home.config import home_folder
 from quorate.home.trust_store import TrustStore
-from quorate.model.anchor import AnchorProof
-from quorate.model.codec import decode
-from quorate.model.history_pin import HistoryClaim
+from quorate.model.history.anchor import AnchorProof
+from quorate.model.history.history_pin import HistoryClaim
 from quorate.model.network import read_genesis
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import decode
 from quorate.model.units import digest_named
 from quorate.products.clauses.audit.case_check import CaseCheck
 from quorate.products.clauses.audit.export import ANCHOR, GENESIS

@@ -8,10 +8,10 @@ from quorate.jobs.ledger_refusals import build_refusal_error
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message
-from quorate.model.anchor import LOGS_MAX, Anchor, Anchored, AnchorNews, AnchorProof, AskAnchor
-from quorate.model.codec import decode, encode, type_tag, type_tag_in
-from quorate.model.money import MoneyOrder
-from quorate.model.signed_statements import Proven
+from quorate.model.history.anchor import LOGS_MAX, Anchor, Anchored, AnchorNews, AnchorProof, AskAnchor
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.serialization.codec import decode, encode, type_tag, type_tag_in
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.ledger_client import LedgerClient, ledger_silent

@@ -7,10 +7,10 @@ from typing import NamedTuple
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCommitment
 from quorate.execute.contracts.outcomes import arguments_value
-from quorate.model.codec import encode
-from quorate.model.grant import did_of
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.rules.cover import payout_of
 from quorate.products.clauses.rules.log_entries import PaymentAsked
 from quorate.receipt.parsed_receipt import ParsedReceipt

@@ -9,8 +9,8 @@ from typing import Literal
 import msgspec
 
 from quorate.errors import BadText
-from quorate.model.grant import DID
 from quorate.model.program import NATIVE
+from quorate.model.users.grant import DID
 from quorate.products.clauses.rules.log_entries import EntryLabels, FileName, file_name
 from quorate.texts.authorities import Authorities
 from quorate.texts.cel import Condition, Edition, Expression, WholeNumber

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from quorate.errors import BadEvent, BadText
-from quorate.model.codec import decode
-from quorate.model.contract_call import CallOutcome
+from quorate.model.contracts.contract_call import CallOutcome
+from quorate.model.serialization.codec import decode
 from quorate.products.clauses.rules.clause import Clause, Step
 from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.payment_keys import payment_key

@@ -14,7 +14,7 @@ from quorate.errors import BadContract, InvalidField
 from quorate.language import binary
 from quorate.language.state import ContractState
 from quorate.market.amount_formatting import in_credits
-from quorate.model.contract import ID_BYTES
+from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.units import AMOUNT_MAX
 from quorate.products.clauses.rules.clause import SEALED_SOURCE, Clause, Step
 from quorate.products.clauses.rules.log_entries import PaymentAsked

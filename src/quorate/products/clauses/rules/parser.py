@@ -11,7 +11,7 @@ from msgspec import Meta
 
 from quorate.errors import BadEvent, BadText, InvalidField
 from quorate.model.demands import operators_named
-from quorate.model.grant import DID
+from quorate.model.users.grant import DID
 from quorate.products.clauses.rules.clause import LATE, SEALED_SOURCE, Clause, Demand, Input, Step, Trigger
 from quorate.products.clauses.rules.log_entries import FileName, file_name
 from quorate.products.clauses.rules.payment_keys import key_fields, payment_key

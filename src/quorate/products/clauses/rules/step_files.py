@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import InvalidField
-from quorate.model.codec import decode, encode
-from quorate.model.output import Output
-from quorate.model.workspace import RunFile, RunInput, Workspace
+from quorate.model.runs.output import Output
+from quorate.model.runs.workspace import RunFile, RunInput, Workspace
+from quorate.model.serialization.codec import decode, encode
 from quorate.products.clauses.rules.clause import Step
 
 STDIN = "stdin"

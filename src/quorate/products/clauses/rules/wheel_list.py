@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from quorate.errors import BadText, InvalidField
-from quorate.model.wheel_lock import Wheel, WheelLock
+from quorate.model.locks.wheel_lock import Wheel, WheelLock
 
 _LINE = re.compile(rb"([!-~]{1,255}) ([1-9][0-9]{0,11}) ([0-9a-f]{64})")
 WRITE_AGAIN = "delete the file; `quorate clause sign --pin` regenerates it"

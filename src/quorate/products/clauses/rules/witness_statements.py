@@ -10,7 +10,7 @@ from msgspec import Meta
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, BadText
-from quorate.model.grant import DID
+from quorate.model.users.grant import DID
 from quorate.texts.signed import ENVELOPE_BYTES_MAX, read_signed, sign, signers_of
 from quorate.texts.strict_parsers import json_bytes, read_json, typed
 

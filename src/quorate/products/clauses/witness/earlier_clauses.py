@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from quorate.model.codec import decode
 from quorate.model.network import Checkpoint
 from quorate.model.protocols import RULES
-from quorate.model.signed_statements import Proven
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Proven
 from quorate.ports import Folder
 
 FILE = "earlier-clauses"

@@ -11,8 +11,8 @@ from quorate.client.client import Client
 from quorate.crypto.sealing import open_from
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import TooLarge
-from quorate.model.codec import decode
 from quorate.model.outcome import Receipt
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
 from quorate.policy.facts import JobQuestion
 from quorate.policy.read import Policy, read_policy

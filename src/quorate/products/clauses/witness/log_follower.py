@@ -29,11 +29,11 @@ from quorate.errors import (
     WorldError,
 )
 from quorate.market.amount_formatting import in_credits
-from quorate.model.codec import decode, encode
-from quorate.model.grant import account_of, did_of
 from quorate.model.outcome import Receipt
+from quorate.model.responses.witness_views import Heard
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import ContractHead
-from quorate.model.witness_views import Heard
+from quorate.model.users.grant import account_of, did_of
 from quorate.ports import Clock, Folder, Row, Store
 from quorate.products.clauses.api import logs, witnesses
 from quorate.products.clauses.audit.ownership import anchored_head, checked_anchor, checked_opening, log_id

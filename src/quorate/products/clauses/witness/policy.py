@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from quorate.credentials.verify import TrustFiles
 from quorate.errors import BadText, InvalidField
 from quorate.market.amount_formatting import in_credits
-from quorate.model.admission_views import MemberView
-from quorate.model.grant import did_of
+from quorate.model.responses.admission_views import MemberView
+from quorate.model.users.grant import did_of
 from quorate.policy.facts import SAMPLE, JobQuestion, job_facts, offer_facts
 from quorate.policy.job_start import judged
 from quorate.policy.read import Policy

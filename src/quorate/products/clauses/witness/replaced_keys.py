@@ -8,7 +8,7 @@ from contextlib import suppress
 from quorate.client.client import Client
 from quorate.client.recovery.key_check import keys_at
 from quorate.errors import UnknownAccount
-from quorate.model.grant import DID, account_of
+from quorate.model.users.grant import DID, account_of
 
 
 async def replaced_among(client: Client, dids: Iterable[str]) -> list[str]:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from quorate.api.endpoints.authorization import guards, require_contract, require_signers, usage_of
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope, TenantCall
 from quorate.crypto.digests import body_digest
-from quorate.model.codec import decode
-from quorate.model.contract import Deployment
+from quorate.model.contracts.contract import Deployment
+from quorate.model.serialization.codec import decode
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import AskContract, ContractHead
 

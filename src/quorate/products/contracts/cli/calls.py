@@ -22,7 +22,7 @@ from quorate.execute.contract_declaration import contract_of
 from quorate.language import abort_texts
 from quorate.language.host import Call
 from quorate.language.state import EMPTY_STATE
-from quorate.model.contract import ID_BYTES
+from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.demands import Proof, ProofMethod
 from quorate.products.contracts.cli.inputs import NO_ONE, arguments_of, read_file, read_program
 from quorate.products.contracts.cli.outcomes import as_data, exit_code, show
@@ -31,10 +31,10 @@ from quorate.verify.methods import method_of
 if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.draft import Draft
-    from quorate.model.contract import FunctionSignature
-    from quorate.model.contract_call import CallOutcome
+    from quorate.model.contracts.contract import FunctionSignature
+    from quorate.model.contracts.contract_call import CallOutcome
+    from quorate.model.responses.views import Risk
     from quorate.model.transaction import ContractHead
-    from quorate.model.views import Risk
 
 CHECKED = Group("Proof", sort_key=2)
 ContractId = Annotated[str, Parameter(show_default=False)]

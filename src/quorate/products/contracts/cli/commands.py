@@ -29,7 +29,7 @@ from quorate.language.assembler import assemble as assembled
 from quorate.language.compiler.program import compile_contract
 from quorate.language.disassembler import disassemble
 from quorate.language.host import Call
-from quorate.model.contract_call import CallOutcome
+from quorate.model.contracts.contract_call import CallOutcome
 from quorate.products.contracts.cli import calls, inputs
 from quorate.products.contracts.cli.outcomes import as_data, exit_code, show
 

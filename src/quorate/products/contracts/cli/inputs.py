@@ -18,7 +18,7 @@ from quorate.language.declaration import signatures_of
 from quorate.language.host import Argument, Context
 from quorate.language.state import ContractState
 from quorate.language.verify import VerifiedContract, load
-from quorate.model.contract import FunctionSignature, Parameter
+from quorate.model.contracts.contract import FunctionSignature, Parameter
 
 FILE_BYTES_MAX = 32 << 20
 NO_ONE = "0x" + bytes(16).hex()

@@ -11,7 +11,7 @@ from quorate.cli.terminal import render
 from quorate.client.formatting.units import readable
 
 if TYPE_CHECKING:
-    from quorate.model.contract_call import CallOutcome
+    from quorate.model.contracts.contract_call import CallOutcome
 
 
 def exit_code(outcome: CallOutcome) -> int:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.cli.terminal.render import short
 from quorate.market.pricing import price
 from quorate.model import offer
-from quorate.model.contract import Contract
+from quorate.model.contracts.contract import Contract
 from quorate.model.offer import Prices
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 

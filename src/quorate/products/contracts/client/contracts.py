@@ -21,14 +21,14 @@ from quorate.execute.wasm.compile_limits import CONTRACTS
 from quorate.language.host import Call
 from quorate.language.state import ContractState
 from quorate.market.pricing import storage_price
-from quorate.model.codec import encode
-from quorate.model.contract import ID_BYTES, Contract
-from quorate.model.contract_call import CallOutcome
+from quorate.model.contracts.contract import ID_BYTES, Contract
+from quorate.model.contracts.contract_call import CallOutcome
 from quorate.model.demands import Proof
+from quorate.model.responses.views import DeploymentQuote, Quote
+from quorate.model.serialization.codec import encode
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import AskContract, ContractHead
 from quorate.model.units import DIGEST_BYTES, Digest, digest_named
-from quorate.model.views import DeploymentQuote, Quote
 from quorate.products.contracts.api import endpoints
 from quorate.products.contracts.client.deployment import call_before_deployment, deployment_of, usual_proof
 from quorate.verify.methods import method_of

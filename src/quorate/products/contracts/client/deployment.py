@@ -9,7 +9,7 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import usual_quorum
 from quorate.client.keys.sealing import Parties
 from quorate.errors import ContradictoryOptions, InvalidField
-from quorate.model.contract import Contract, Deployment
+from quorate.model.contracts.contract import Contract, Deployment
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.transaction import ContractHead, Head, Panel
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis

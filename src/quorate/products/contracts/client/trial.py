@@ -11,9 +11,9 @@ from quorate.execute.engine import CONTRACT, FULL, Limits, Task
 from quorate.execute.pool.pool import WorkerPool
 from quorate.language.host import DEPOSIT_ID, Call, Context
 from quorate.language.state import ContractState
-from quorate.model.codec import decode, encode
-from quorate.model.contract import Contract
-from quorate.model.contract_call import CallOutcome, CallWorld, ContractCall
+from quorate.model.contracts.contract import Contract
+from quorate.model.contracts.contract_call import CallOutcome, CallWorld, ContractCall
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits
 
 

@@ -24,15 +24,15 @@ from quorate.ledger.contracts import decode_successful_call
 from quorate.ledger.status_codes import Status
 from quorate.market.pricing import storage_price
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.codec import Value, decode
-from quorate.model.contract import Deployment
-from quorate.model.contract_call import BALANCES_MAX, Balance
+from quorate.model.contracts.contract import Deployment
+from quorate.model.contracts.contract_call import BALANCES_MAX, Balance
 from quorate.model.effects import Post
 from quorate.model.job import Job
 from quorate.model.offer import Prices
 from quorate.model.protocols import RULES
+from quorate.model.serialization.codec import Value, decode
 from quorate.model.settlement import Settlement
-from quorate.model.signed_statements import Signed
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest, MicroCredits

@@ -17,7 +17,7 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.client.draft import Draft
 from quorate.market.amount_formatting import in_credits
-from quorate.model.views import Quote
+from quorate.model.responses.views import Quote
 from quorate.products.models.cli.out_file import OutFile
 from quorate.products.models.client.answers import Answer, Bought
 from quorate.products.models.client.tasks.plan import Plan

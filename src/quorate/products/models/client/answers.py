@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from quorate.errors import MalformedBytes
 from quorate.execute.functions.added.names import find_model
-from quorate.model.views import JobView
+from quorate.model.responses.views import JobView
 from quorate.products.models.client.precision import precision_of
 
 _CUT_LINE = re.compile(rb"(?<=\n)\[cut after [^\n]*\]\n?\Z")

@@ -25,8 +25,8 @@ from quorate.client.formatting.run_endings import more_time, program_error
 from quorate.client.results.result import Result
 from quorate.market.amount_formatting import in_credits
 from quorate.model.claim import FUEL_PER_CPU_MS
+from quorate.model.responses.views import JobView, Quote
 from quorate.model.units import AMOUNT_MAX, MIB
-from quorate.model.views import JobView, Quote
 from quorate.products.models.client.answers import Answer, Bought
 from quorate.products.models.client.spool import SpooledParts
 from quorate.products.models.client.tasks.plan import Piece, Plan

@@ -19,7 +19,7 @@ from quorate.errors import PolicyRefused, StaleText, UnknownData, WrongKey
 from quorate.execute.native.store import NativeStore
 from quorate.files.file_formatting import printable, some
 from quorate.guest.starter import SENT_DOWNLOADS
-from quorate.model.workspace import PACKAGES
+from quorate.model.runs.workspace import PACKAGES
 from quorate.products.requests.client.published import OwnDescription, digest_salted, list_published
 from quorate.products.requests.client.request_files import OpenedRequest, name_description_file
 from quorate.products.requests.rules.description import Description, open_description

@@ -27,7 +27,7 @@ from quorate.client.wall_clock import now_ms
 from quorate.errors import AboveCap, JobFailed, PolicyRefused, RerunDiffers, RunTimeout
 from quorate.files.file_formatting import printable
 from quorate.files.private import make_private_folder
-from quorate.model.large_files import select_large_paths
+from quorate.model.runs.large_files import select_large_paths
 from quorate.model.units import MIB, Millis
 from quorate.products.requests.client.admission import stamp_real_tables
 from quorate.products.requests.client.held_runs import (

@@ -11,8 +11,8 @@ import msgspec
 from quorate.bundle.format import Document, Sha256, decode_document, require_portable_paths
 from quorate.bundle.signatures import parse_signer, resolve_key
 from quorate.errors import BadBundle, BadText
+from quorate.model.runs.workspace import FilePath
 from quorate.model.units import MIB
-from quorate.model.workspace import FilePath
 from quorate.texts.signed import SIGNERS_MAX, SignedText, read_signed, require_signed
 from quorate.texts.strict_parsers import read_toml, typed
 

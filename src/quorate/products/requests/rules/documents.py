@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from quorate.bundle.format import Document, Sha256, decode_document, encode_document
 from quorate.bundle.signatures import did_of_key, resolve_key
 from quorate.errors import BadBundle, PeerError
-from quorate.model.run_settings import CLOCK_MS_MAX
+from quorate.model.runs.run_settings import CLOCK_MS_MAX
 from quorate.model.units import MIB
 from quorate.texts.signed import SignedText, TextSignature, signers_of
 

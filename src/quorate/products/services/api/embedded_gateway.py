@@ -10,7 +10,7 @@ import os
 from quorate.api.rest import listen_unix
 from quorate.errors import InvalidField, QuorateError
 from quorate.home.config import GATEWAY_SOCKET, NodeConfig
-from quorate.model.addresses import PORT_MAX
+from quorate.model.nodes.addresses import PORT_MAX
 from quorate.node.node import Node
 from quorate.products.services.api.gateway_endpoints import GatewayAddress, GatewayHandler
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.api.http_forms import Parameters
-from quorate.model.money import MoneyOrder
-from quorate.model.service_admin_calls import SealedCall, SealedReply
-from quorate.model.service_api import KeyForMember, ServiceListing, ServiceVisit
-from quorate.model.service_receipt import RecordProof
-from quorate.model.service_traffic import TrafficExport
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.services.service_admin_calls import SealedCall, SealedReply
+from quorate.model.services.service_api import KeyForMember, ServiceListing, ServiceVisit
+from quorate.model.services.service_receipt import RecordProof
+from quorate.model.services.service_traffic import TrafficExport
+from quorate.model.services.web import WebReply
 from quorate.model.units import NodeId, digest_named
-from quorate.model.web import WebReply
 
 if TYPE_CHECKING:
     from quorate.products.services.node.handler import ServiceHandler

@@ -16,12 +16,12 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.market.amount_formatting import in_credits
-from quorate.model.web import REQUEST_BYTES_MAX, header_of
+from quorate.model.services.web import REQUEST_BYTES_MAX, header_of
 from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.output import SpendDay
 
 if TYPE_CHECKING:
-    from quorate.model.service import ServiceRecord
+    from quorate.model.services.service import ServiceRecord
     from quorate.products.services.client.health import ServiceStanding
     from quorate.products.services.client.hosting_options import Serving
     from quorate.products.services.client.services import Services

@@ -14,7 +14,7 @@ from quorate.hosting.money import KEPT_DAYS, compute_end_ms, compute_spent_today
 from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
-    from quorate.model.service import ServiceRecord
+    from quorate.model.services.service import ServiceRecord
     from quorate.products.services.client.health import ServiceStanding, StandingCode
     from quorate.products.services.client.hosting_options import Serving
     from quorate.products.services.client.log_lines import MessageLine

@@ -14,7 +14,7 @@ from quorate.cli.terminal import foreground, render
 from quorate.client.typed_numbers import whole_number
 from quorate.errors import quote_word
 from quorate.market.amount_formatting import in_credits
-from quorate.model.addresses import PORT_MAX
+from quorate.model.nodes.addresses import PORT_MAX
 from quorate.products.services.cli import output as lines
 from quorate.products.services.cli.output import SpendDay
 from quorate.products.services.cli.version_options import VersionOptions

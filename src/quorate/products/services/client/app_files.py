@@ -12,8 +12,8 @@ from pathlib import Path
 
 from quorate.errors import UnreadableFile, UserError, quote_word
 from quorate.files.file_formatting import some
+from quorate.model.runs.workspace import path_fault
 from quorate.model.units import MIB
-from quorate.model.workspace import path_fault
 from quorate.scripts.excluded_files import has_secret_name, is_of_tool
 
 SQLITE = b"SQLite format 3\0"

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.errors import InvalidField, NotServing
-from quorate.model.service_release import EDITION, NATIVE_EDITION, Release
-from quorate.model.service_slot import ServiceHead
+from quorate.model.services.service_release import EDITION, NATIVE_EDITION, Release
+from quorate.model.services.service_slot import ServiceHead
 from quorate.model.units import Digest
 
 HOW_TO_MOVE = "pass --edition 2; if the network's protocol is older than 10, first run quorate network upgrade"

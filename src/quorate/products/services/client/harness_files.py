@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from quorate.model.workspace import PACKAGES
+from quorate.model.runs.workspace import PACKAGES
 from quorate.products.services import guest
 
 HARNESS_PACKAGE = "_quorate_app"

@@ -9,8 +9,8 @@ from typing import Literal, NamedTuple, TypeAlias
 
 from quorate.errors import QuorateError, UserError
 from quorate.hosting.money import Halt, can_work, compute_end_ms, find_halt_reason, has_lapsed, owes_rent
-from quorate.model.service import ServiceRecord
-from quorate.model.service_admin_calls import AskHead, HeadShown
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_admin_calls import AskHead, HeadShown
 from quorate.products.services.client.member_calls import ServiceMembers, outcomes
 
 STANDING_S = 3.0

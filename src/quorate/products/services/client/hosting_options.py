@@ -9,11 +9,18 @@ from typing import NamedTuple
 from quorate.client.payments.money import checked_amount
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge
 from quorate.hosting.money import estimate_daily_limit
-from quorate.model.admission_views import MemberView
-from quorate.model.service import COPIES_MAX, GATEWAYS_MAX, NAME_RULE, ServiceRecord, ServiceTerms, is_service_name
-from quorate.model.service_slot import SEATS_MAX, ServiceHead
+from quorate.model.responses.admission_views import MemberView
+from quorate.model.services.service import (
+    COPIES_MAX,
+    GATEWAYS_MAX,
+    NAME_RULE,
+    ServiceRecord,
+    ServiceTerms,
+    is_service_name,
+)
+from quorate.model.services.service_slot import SEATS_MAX, ServiceHead
+from quorate.model.services.web import REQUEST_BYTES_MAX, WebRequest
 from quorate.model.units import AMOUNT_MAX, MicroCredits, NodeId
-from quorate.model.web import REQUEST_BYTES_MAX, WebRequest
 
 USUAL_DAYS, DAYS_MAX = 30, 3_650
 DOMAINS_MAX, DOMAIN_CHARACTERS_MAX = 8, 64

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces, put_file, put_listing, read_listing
-from quorate.model.service_release import FolderItem, Release
+from quorate.model.runs.workspace import PACKAGES
+from quorate.model.services.service_release import FolderItem, Release
 from quorate.model.units import Digest
-from quorate.model.workspace import PACKAGES
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE
 
 SALT_PATH = f"{PACKAGES}{HARNESS_PACKAGE}/salt"

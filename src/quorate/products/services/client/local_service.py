@@ -17,10 +17,10 @@ from quorate.hosting.chunked_bodies import put_body
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import put_release, read_release
 from quorate.model.protocols import NEWEST
-from quorate.model.service_release import Release, ReleaseOrder
-from quorate.model.service_slot import MessageOutcome, MessageSlot, ServiceMessage
+from quorate.model.services.service_release import Release, ReleaseOrder
+from quorate.model.services.service_slot import MessageOutcome, MessageSlot, ServiceMessage
+from quorate.model.services.web import WebRequest, sentence
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
-from quorate.model.web import WebRequest, sentence
 from quorate.products.services.client import rollout
 from quorate.products.services.client.editions import ServicePast, past_of
 from quorate.products.services.client.import_salt import salted

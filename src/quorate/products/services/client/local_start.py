@@ -15,9 +15,9 @@ from quorate.errors import BadScript, WorldError
 from quorate.files.file_formatting import printable
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, HeldPieces, Pieces
-from quorate.model.service_release import Release
+from quorate.model.services.service_release import Release
+from quorate.model.services.web import OWN_PATHS, WebRequest
 from quorate.model.units import DIGEST_BYTES
-from quorate.model.web import OWN_PATHS, WebRequest
 from quorate.products.services.client import rollout
 from quorate.products.services.client.app_obstacles import TO_SQLITE, needs_database_server
 from quorate.products.services.client.import_salt import salted

@@ -13,10 +13,10 @@ from quorate.errors import WorldError
 from quorate.hosting.head_chain import build_first_head, list_roots
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, EMPTY_FOLDER_PIECE, read_release, walk_chunks
-from quorate.model.codec import decode, encode
-from quorate.model.service_slot import ServiceHead, SlotEntry
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service_slot import ServiceHead, SlotEntry
+from quorate.model.services.web import WebReply
 from quorate.model.units import DIGEST_BYTES, Digest
-from quorate.model.web import WebReply
 
 ANSWERS_KEPT_MS = 86_400_000
 SWEEP_PIECES = 2048

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from quorate.model.service_reads import ReadNote
-from quorate.model.service_slot import SlotEntry
+from quorate.model.services.service_reads import ReadNote
+from quorate.model.services.service_slot import SlotEntry
 from quorate.products.services.rules.read_notes import identify_note
 
 DATE_MS_MAX = 2**46

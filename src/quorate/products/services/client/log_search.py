@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.service_reads import AskReadNotes, ReadNotes
+from quorate.model.services.service_reads import AskReadNotes, ReadNotes
 from quorate.products.services.client.log_lines import MessageLine, lines_of_reads
 from quorate.products.services.client.member_calls import ServiceMembers
 

@@ -17,10 +17,10 @@ from quorate.errors import BadSignature, NoNetwork, NotServing, QuorateError, Un
 from quorate.hosting.head_chain import build_first_head, is_entry_of, message_id
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import RELEASE, Branch, Pieces, find_missing_chunks
-from quorate.model.codec import V, Value
 from quorate.model.network import Genesis
-from quorate.model.service import ServiceRecord, ServiceSeat
-from quorate.model.service_admin_calls import (
+from quorate.model.serialization.codec import V, Value
+from quorate.model.services.service import ServiceRecord, ServiceSeat
+from quorate.model.services.service_admin_calls import (
     CALL_PIECES_MAX,
     AskHead,
     AskPieces,
@@ -30,10 +30,10 @@ from quorate.model.service_admin_calls import (
     SealedCall,
     SealedReply,
 )
-from quorate.model.service_api import KeyForMember
-from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord
-from quorate.model.service_release import OwnerPermit
-from quorate.model.service_slot import MessageAnswered, ServiceHead, ServiceMessage, SlotEntry
+from quorate.model.services.service_api import KeyForMember
+from quorate.model.services.service_receipt import AnswerAttested, AskAttested, MemberWord
+from quorate.model.services.service_release import OwnerPermit
+from quorate.model.services.service_slot import MessageAnswered, ServiceHead, ServiceMessage, SlotEntry
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.products.services.api import endpoints
 from quorate.products.services.rules.owner_signatures import is_owners_order

@@ -14,9 +14,9 @@ from quorate.environments.projects.python_requests import PYTHON_OF_HARNESS
 from quorate.environments.version_options import VersionOptions
 from quorate.environments.wheels.python_choice import PythonChoice
 from quorate.errors import TooLarge
-from quorate.model.codec import encode
-from quorate.model.service_release import LOCK_PATH, OWN_WHEELS_FOLDER
-from quorate.model.workspace import PACKAGES
+from quorate.model.runs.workspace import PACKAGES
+from quorate.model.serialization.codec import encode
+from quorate.model.services.service_release import LOCK_PATH, OWN_WHEELS_FOLDER
 from quorate.products.services.client.app_packages import KNOWN, list_implied, may_bring
 from quorate.products.services.client.app_requirements import project_of
 from quorate.products.services.client.app_search import AppPlace

@@ -16,8 +16,8 @@ from quorate.errors import BadScript, MissingPackage, TooLarge, UnreadableFile, 
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.script_source import python_source
 from quorate.files.user_notes import ProgressNote
-from quorate.model.service_release import EDITION
-from quorate.model.workspace import PACKAGES
+from quorate.model.runs.workspace import PACKAGES
+from quorate.model.services.service_release import EDITION
 from quorate.products.services.client.app_packages import KNOWN, AppPackages
 from quorate.products.services.client.app_requirements import project_of
 from quorate.products.services.client.app_search import AppPlace, module_file, settings_in

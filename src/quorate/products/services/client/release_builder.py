@@ -35,11 +35,18 @@ from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.wasm.import_policy import check_program
 from quorate.files.file_formatting import printable, some
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
-from quorate.model.codec import decode, encode
 from quorate.model.program import FIRST_ENGINE, NATIVE
-from quorate.model.service_release import EDITION, NATIVE_EDITION, NATIVE_FUEL, RUN_MS_DEFAULT, TICK_MS_MIN, Release
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service_release import (
+    EDITION,
+    NATIVE_EDITION,
+    NATIVE_FUEL,
+    RUN_MS_DEFAULT,
+    TICK_MS_MIN,
+    Release,
+)
 from quorate.model.units import MIB, Fuel, Millis
-from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.products.services.client import app_files
 from quorate.products.services.client.app_obstacles import check_obstacles
 from quorate.products.services.client.app_search import AppPlace, find_app

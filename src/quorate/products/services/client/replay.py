@@ -12,8 +12,8 @@ from quorate.errors import InvalidField, WrongResult
 from quorate.hosting.chunked_bodies import build_body_branch
 from quorate.hosting.head_chain import build_first_head, compute_milestone, list_roots
 from quorate.hosting.merkle_dag import HeldPieces, Pieces, build_item_branch, read_file, read_listing, walk_chunks
-from quorate.model.service import ServiceSeat
-from quorate.model.service_slot import MessageSlot, ServiceHead
+from quorate.model.services.service import ServiceSeat
+from quorate.model.services.service_slot import MessageSlot, ServiceHead
 from quorate.model.units import Digest
 from quorate.products.services.client.member_calls import ConfirmedAnswer, ServiceMembers
 from quorate.products.services.rules.draft_rules import count_undone

@@ -15,8 +15,8 @@ from quorate.errors import BadScript, NoNetwork, QuorateError, StateConflict, Wr
 from quorate.files.file_formatting import printable
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import HeldPieces, read_release
-from quorate.model.service import ServiceSeat
-from quorate.model.service_admin_calls import (
+from quorate.model.services.service import ServiceSeat
+from quorate.model.services.service_admin_calls import (
     CALL_BYTES_MAX,
     CALL_PIECES_MAX,
     AskHead,
@@ -30,10 +30,10 @@ from quorate.model.service_admin_calls import (
     PiecesLacking,
     TrialShown,
 )
-from quorate.model.service_release import UPLOAD_BYTES_DEFAULT, Release
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.services.service_release import UPLOAD_BYTES_DEFAULT, Release
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import LINE_CHARACTERS_MAX, WebReply
 from quorate.model.units import Digest
-from quorate.model.web import LINE_CHARACTERS_MAX, WebReply
 from quorate.products.services.client.member_calls import ConfirmedAnswer, ServiceMembers, outcomes
 
 START_TRIES = 60

@@ -30,16 +30,16 @@ from quorate.hosting.merkle_dag import put_release
 from quorate.hosting.money import describe_halt, has_lapsed
 from quorate.market.amount_formatting import in_credits
 from quorate.model.protocols import rules_among
-from quorate.model.service import ChangeService, OpenService, ServiceRecord, ServiceStatus, ServiceTerms
-from quorate.model.service_admin_calls import AskTrial
-from quorate.model.service_api import ServiceVisit
-from quorate.model.service_reads import AskReadNotes, ReadNotes
-from quorate.model.service_receipt import RecordProof, ServiceReceipt
-from quorate.model.service_release import EDITION, NATIVE_EDITION, OwnerPermit, Release, ReleaseOrder
-from quorate.model.service_slot import SEATS_MAX, ServiceHead
-from quorate.model.service_traffic import AskTraffic, TrafficExport, TrafficGrant
+from quorate.model.services.service import ChangeService, OpenService, ServiceRecord, ServiceStatus, ServiceTerms
+from quorate.model.services.service_admin_calls import AskTrial
+from quorate.model.services.service_api import ServiceVisit
+from quorate.model.services.service_reads import AskReadNotes, ReadNotes
+from quorate.model.services.service_receipt import RecordProof, ServiceReceipt
+from quorate.model.services.service_release import EDITION, NATIVE_EDITION, OwnerPermit, Release, ReleaseOrder
+from quorate.model.services.service_slot import SEATS_MAX, ServiceHead
+from quorate.model.services.service_traffic import AskTraffic, TrafficExport, TrafficGrant
+from quorate.model.services.web import WebHeader, WebReply, WebRequest
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
-from quorate.model.web import WebHeader, WebReply, WebRequest
 from quorate.products.services.api import endpoints
 from quorate.products.services.api.gateway_endpoints import GatewayAddress, open_gateway
 from quorate.products.services.client import replay, rollout

@@ -15,8 +15,8 @@ from urllib.parse import unquote
 from quorate.client.drafting.input_sources import content_of
 from quorate.errors import InvalidField
 from quorate.files.file_formatting import printable, some
+from quorate.model.runs.workspace import PACKAGES, path_fault
 from quorate.model.units import MIB
-from quorate.model.workspace import PACKAGES, path_fault
 from quorate.products.services.client.app_files import SQLITE
 from quorate.products.services.client.app_search import USUAL_FILES
 from quorate.products.services.client.served_folders import served_folders

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 
 from quorate.client.formatting.units import age
-from quorate.model.service import ServiceRecord
-from quorate.model.service_traffic import TRAFFIC_MINUTES, AskTraffic, TrafficMinute, TrafficShown
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_traffic import TRAFFIC_MINUTES, AskTraffic, TrafficMinute, TrafficShown
 from quorate.model.units import MINUTE_MS, NodeId
 from quorate.products.services.client.member_calls import ServiceMembers
 from quorate.products.services.rules.traffic import (

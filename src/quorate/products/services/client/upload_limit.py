@@ -7,10 +7,10 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from quorate.errors import InvalidField
-from quorate.model.service_bodies import UploadReport
-from quorate.model.service_release import UPLOAD_BYTES_DEFAULT, Release
+from quorate.model.services.service_bodies import UploadReport
+from quorate.model.services.service_release import UPLOAD_BYTES_DEFAULT, Release
+from quorate.model.services.web import REQUEST_BYTES_MAX, UPLOAD_BYTES_MAX
 from quorate.model.units import MIB
-from quorate.model.web import REQUEST_BYTES_MAX, UPLOAD_BYTES_MAX
 
 MEMORY_PER_BYTE = 8
 """What each byte of the upload limit adds to the default memory in WebAssembly, where frameworks copy a body often."""

@@ -13,10 +13,10 @@ from quorate.errors import NoNetwork, NotServing, PeerError
 from quorate.hosting.chunked_bodies import build_body_branch, put_body
 from quorate.hosting.merkle_dag import HeldPieces, find_missing_chunks, read_file
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.codec import decode
-from quorate.model.service_bodies import BODY_CHUNKS_MAX, AskBodyChunks, BodyChunksGiven
+from quorate.model.serialization.codec import decode
+from quorate.model.services.service_bodies import BODY_CHUNKS_MAX, AskBodyChunks, BodyChunksGiven
+from quorate.model.services.web import ChunkedBody
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.model.web import ChunkedBody
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests

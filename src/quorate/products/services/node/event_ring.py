@@ -9,9 +9,9 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from itertools import islice
 
-from quorate.model.service_slot import StreamEvent
+from quorate.model.services.service_slot import StreamEvent
+from quorate.model.services.web import WebHeader, WebReply
 from quorate.model.units import KIB, MIB
-from quorate.model.web import WebHeader, WebReply
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.stream_merger import EVENT_BYTES
 

@@ -11,13 +11,13 @@ from quorate.ledger.service_hosts import SEATS_FULL
 from quorate.ledger.services import service_id
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
-from quorate.model.money import Holdings, MoneyOrder
 from quorate.model.network_membership import UNINVITED
+from quorate.model.payments.money import Holdings, MoneyOrder
 from quorate.model.protocols import RULES
-from quorate.model.service import NAME_RULE, ChangeService, OpenService, ServiceRecord, is_service_name
-from quorate.model.service_admin_calls import SealedCall, SealedReply
-from quorate.model.service_api import KeyForMember, ServiceListing
-from quorate.model.service_receipt import RecordProof
+from quorate.model.services.service import NAME_RULE, ChangeService, OpenService, ServiceRecord, is_service_name
+from quorate.model.services.service_admin_calls import SealedCall, SealedReply
+from quorate.model.services.service_api import KeyForMember, ServiceListing
+from quorate.model.services.service_receipt import RecordProof
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
 from quorate.node.ledger_client import LedgerClient, refusal_of_move

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.errors import NoNetwork
 from quorate.messaging.envelopes import Outgoing
-from quorate.model.service_admin_calls import SealedCall, SealedReply
+from quorate.model.services.service_admin_calls import SealedCall, SealedReply
 from quorate.node.node import Node
 from quorate.node.peer_requests import PeerRequests
 

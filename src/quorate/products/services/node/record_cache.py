@@ -10,10 +10,10 @@ from contextlib import suppress
 from quorate.crypto.checkpoints import last_era
 from quorate.errors import NoNetwork
 from quorate.messaging.envelopes import Message, Outgoing
-from quorate.model.codec import decode, type_tag, type_tag_in
-from quorate.model.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
-from quorate.model.service_receipt import RecordProof
-from quorate.model.signed_statements import Proven
+from quorate.model.serialization.codec import decode, type_tag, type_tag_in
+from quorate.model.services.service import AskServices, ServiceChanged, ServiceNews, ServiceRecord
+from quorate.model.services.service_receipt import RecordProof
+from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.ledger_client import ledger_silent
 from quorate.node.loop_turn import Turn

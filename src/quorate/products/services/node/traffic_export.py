@@ -9,9 +9,9 @@ from functools import partial
 
 from quorate.errors import NoNetwork, QuorateError
 from quorate.hosting.keys import ServiceKey
-from quorate.model.codec import decode, encode
-from quorate.model.service import ServiceRecord
-from quorate.model.service_traffic import (
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_traffic import (
     LATENCY_BOUNDS_MS,
     STATUS_CLASSES,
     TRAFFIC_MINUTES,

@@ -6,11 +6,24 @@ import re
 from collections.abc import Callable
 
 from quorate.hosting.head_chain import message_id
-from quorate.model.service import ServiceRecord
-from quorate.model.service_release import Release
-from quorate.model.service_slot import SLOT_BYTES_MAX, SLOT_MESSAGES_MAX, MessageSlot, ServiceHead, ServiceMessage
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_release import Release
+from quorate.model.services.service_slot import (
+    SLOT_BYTES_MAX,
+    SLOT_MESSAGES_MAX,
+    MessageSlot,
+    ServiceHead,
+    ServiceMessage,
+)
+from quorate.model.services.web import (
+    HEADERS_BYTES_MAX,
+    WEB_METHODS,
+    WebRequest,
+    is_own_path,
+    is_plain_header,
+    is_plain_path,
+)
 from quorate.model.units import Digest
-from quorate.model.web import HEADERS_BYTES_MAX, WEB_METHODS, WebRequest, is_own_path, is_plain_header, is_plain_path
 from quorate.products.services.rules.inter_service_messages import is_letter_for
 from quorate.products.services.rules.owner_signatures import is_owners_order
 from quorate.products.services.rules.slot_execution import tick_after, tick_due_ms

@@ -7,8 +7,8 @@ from collections.abc import AsyncGenerator
 from typing import NamedTuple, Protocol
 
 from quorate.hosting.chunked_bodies import compute_body_limit
-from quorate.model.service_slot import ServiceMessage
-from quorate.model.web import WebReply, WebRequest
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import WebReply, WebRequest
 
 _MARK = re.compile(r"([0-9a-f]{16})\.([0-9]{1,15})")
 

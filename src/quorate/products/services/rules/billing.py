@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from quorate.hosting.money import can_work
-from quorate.model.service import ServiceRecord
-from quorate.model.service_bill import MemberTally, ServiceBill
-from quorate.model.service_slot import ServiceHead
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_bill import MemberTally, ServiceBill
+from quorate.model.services.service_slot import ServiceHead
 from quorate.model.units import HOUR_MS, MIB, Millis, NodeId
 
 BILL_MS = HOUR_MS

@@ -14,8 +14,8 @@ from typing import Literal, NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from quorate.crypto.digests import value_digest
-from quorate.model.service import ServiceRecord
-from quorate.model.service_slot import (
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_slot import (
     SLOT_BYTES_MAX,
     SLOT_MESSAGES_MAX,
     DraftResult,

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping, Set
 from typing import NamedTuple
 
-from quorate.model.service import ServiceRecord
+from quorate.model.services.service import ServiceRecord
 from quorate.model.units import NodeId
 
 BEAT_MS = 250

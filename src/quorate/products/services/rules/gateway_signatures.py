@@ -13,13 +13,13 @@ from msgspec.structs import replace
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, verify_short
 from quorate.errors import BadSignature, MalformedBytes
-from quorate.model.codec import decode, encode
-from quorate.model.identity import KeyBundle
-from quorate.model.service import ServiceRecord
-from quorate.model.service_replication import GatewayWarrant
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_replication import GatewayWarrant
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import WebReply, WebRequest, sentence
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest, NodeId
-from quorate.model.web import WebReply, WebRequest, sentence
 
 UNSIGNED = sentence(403, "no gateway of this network has signed this request")
 OTHER_GATEWAY = sentence(403, "this service takes messages only through the gateways that its owner has named")

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable
 from quorate.errors import MalformedBytes
 from quorate.hosting.head_chain import has_signature_quorum
 from quorate.hosting.keys import ServiceKey
-from quorate.model.codec import decode, encode
-from quorate.model.service import ServiceRecord
-from quorate.model.service_replication import LetterWarrant, NamedLetter
-from quorate.model.service_slot import SENT_BYTES_MAX, SeatSignature, ServiceLetter, ServiceMessage
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_replication import LetterWarrant, NamedLetter
+from quorate.model.services.service_slot import SENT_BYTES_MAX, SeatSignature, ServiceLetter, ServiceMessage
+from quorate.model.services.web import OWN_PATHS, WebRequest
 from quorate.model.units import Digest
-from quorate.model.web import OWN_PATHS, WebRequest
 
 LETTERS_PATH = OWN_PATHS + "letter/"
 """The name of the sender follows."""

@@ -7,8 +7,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from quorate.model.service import ServiceRecord
-from quorate.model.service_reads import FULL_LOAD, OutlookShown
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_reads import FULL_LOAD, OutlookShown
 from quorate.model.units import Digest, NodeId
 
 SILENCE_MS = 300

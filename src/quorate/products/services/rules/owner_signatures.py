@@ -5,12 +5,12 @@ from __future__ import annotations
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, verify
 from quorate.errors import BadSignature, MalformedBytes
-from quorate.model.codec import decode, encode
-from quorate.model.service import ServiceRecord
-from quorate.model.service_release import OwnerPermit, ReleaseOrder
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_release import OwnerPermit, ReleaseOrder
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import OWN_PATHS, WebRequest
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.model.web import OWN_PATHS, WebRequest
 
 RELEASE_PATH = OWN_PATHS + "release"
 ORDER_BYTES_MAX = 512

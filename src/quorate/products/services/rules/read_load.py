@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from quorate.model.service_reads import FULL_LOAD
+from quorate.model.services.service_reads import FULL_LOAD
 
 WINDOW_S = 10
 

@@ -7,8 +7,8 @@ from typing import TypeAlias
 
 from quorate.errors import MalformedBytes, NotServing
 from quorate.hosting.keys import ServiceKey
-from quorate.model.codec import V, Value, decode, encode, type_tag, type_tag_in
-from quorate.model.service_admin_calls import (
+from quorate.model.serialization.codec import V, Value, decode, encode, type_tag, type_tag_in
+from quorate.model.services.service_admin_calls import (
     CALL_BYTES_MAX,
     AskHistory,
     CallDeclined,
@@ -16,8 +16,8 @@ from quorate.model.service_admin_calls import (
     SealedCall,
     SealedReply,
 )
-from quorate.model.service_release import OwnerPermit
-from quorate.model.service_slot import SlotEntry
+from quorate.model.services.service_release import OwnerPermit
+from quorate.model.services.service_slot import SlotEntry
 from quorate.model.units import Digest, NodeId
 
 AskMember: TypeAlias = Callable[[AskHistory], Awaitable[HistoryPart]]

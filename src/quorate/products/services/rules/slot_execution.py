@@ -17,9 +17,9 @@ from quorate.hosting.chunked_bodies import compute_body_limit, refuse_large_body
 from quorate.hosting.head_chain import build_leaf_tree, compute_private_digest, message_id, slot_digest
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import DATA, RELEASE, Branch, Pieces, read_chunk, read_release, walk_chunks
-from quorate.model.codec import decode, encode
-from quorate.model.service_release import TICK_MS_MIN, Release
-from quorate.model.service_slot import (
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service_release import TICK_MS_MIN, Release
+from quorate.model.services.service_slot import (
     CallEnd,
     MessageAnswered,
     MessageOutcome,
@@ -32,8 +32,7 @@ from quorate.model.service_slot import (
     SlotEntry,
     StreamEvent,
 )
-from quorate.model.units import MINUTE_MS, Digest, Fuel, Millis
-from quorate.model.web import (
+from quorate.model.services.web import (
     OWN_PATHS,
     TICKS_HEADER,
     WebHeader,
@@ -43,6 +42,7 @@ from quorate.model.web import (
     header_of,
     sentence,
 )
+from quorate.model.units import MINUTE_MS, Digest, Fuel, Millis
 from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppRunner, AppState
 

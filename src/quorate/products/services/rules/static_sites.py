@@ -11,10 +11,10 @@ from urllib.parse import quote, unquote_to_bytes
 
 from quorate.errors import MalformedBytes
 from quorate.hosting.merkle_dag import FOLDER, Branch, Pieces, build_item_branch, parse_listing, read_chunk, read_file
-from quorate.model.service_release import FolderItem, FolderListing
+from quorate.model.runs.workspace import PATH_DEPTH_MAX
+from quorate.model.services.service_release import FolderItem, FolderListing
+from quorate.model.services.web import LINE_CHARACTERS_MAX, WebHeader, WebReply, WebRequest, header_of, sentence
 from quorate.model.units import Digest
-from quorate.model.web import LINE_CHARACTERS_MAX, WebHeader, WebReply, WebRequest, header_of, sentence
-from quorate.model.workspace import PATH_DEPTH_MAX
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.site_compression import accepts_gzip, deflated, gzipped
 from quorate.products.services.rules.site_file_names import has_content_hash, is_compressible, media_type

@@ -10,7 +10,7 @@ from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from quorate.model.service_reads import EventsShown, NumberedEvent
+from quorate.model.services.service_reads import EventsShown, NumberedEvent
 from quorate.model.units import MIB, NodeId
 
 EVENT_BYTES = 128

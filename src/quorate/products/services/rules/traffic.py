@@ -8,9 +8,15 @@ from dataclasses import dataclass, field
 from operator import add
 
 from quorate.hosting.keys import ServiceKey
-from quorate.model.service_traffic import BUCKETS, LATENCY_BOUNDS_MS, STATUS_CLASSES, RequestCounts, TrafficMinute
+from quorate.model.services.service_traffic import (
+    BUCKETS,
+    LATENCY_BOUNDS_MS,
+    STATUS_CLASSES,
+    RequestCounts,
+    TrafficMinute,
+)
+from quorate.model.services.web import WebReply
 from quorate.model.units import Digest, NodeId
-from quorate.model.web import WebReply
 from quorate.products.services.rules.slot_execution import UNDONE_HEADER
 
 SERVER_ERROR, UNDONE = STATUS_CLASSES.index("5xx"), STATUS_CLASSES.index("undone")

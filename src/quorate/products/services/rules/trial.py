@@ -16,10 +16,10 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.hosting.merkle_dag import HeldPieces, Pieces, read_release, walk_files
-from quorate.model.service_admin_calls import TRIAL_LINES_MAX, TrialShown
-from quorate.model.service_slot import MessageOrigin, ServiceHead
+from quorate.model.services.service_admin_calls import TRIAL_LINES_MAX, TrialShown
+from quorate.model.services.service_slot import MessageOrigin, ServiceHead
+from quorate.model.services.web import OWN_PATHS, WebHeader, WebReply, WebRequest, header_of
 from quorate.model.units import KIB, Digest
-from quorate.model.web import OWN_PATHS, WebHeader, WebReply, WebRequest, header_of
 from quorate.products.services.rules.admission import is_visitors_request
 from quorate.products.services.rules.slot_execution import FAULT_BYTES, NO_RELEASE, NO_START, ServiceProgram, state_of
 from quorate.products.services.runtime.runner_interface import IMPORT_FAILED, AppCall, AppEnd, AppState

@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import ExitStack
 
-from quorate.model.service import ServiceRecord
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.web import ChunkedBody
 from quorate.model.units import MIB, NodeId
-from quorate.model.web import ChunkedBody
 
 BATCH_MS = 3_000
 """The time in which a source must deliver one batch of chunks."""

@@ -12,8 +12,8 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from quorate.model.service import ServiceRecord
-from quorate.model.service_slot import AgreedSlot, Milestone, SignedLead, SlotLead, Vow
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_slot import AgreedSlot, Milestone, SignedLead, SlotLead, Vow
 from quorate.model.units import Digest, NodeId
 
 

@@ -6,8 +6,8 @@ import re
 from urllib.parse import unquote_to_bytes
 
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.model import web
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.services import web
 from quorate.products.services.runtime.runner_interface import AppCall
 
 NO_WEBSOCKET = "a service has no WebSocket; take messages by POST, and write events to /out/stream/NAME"

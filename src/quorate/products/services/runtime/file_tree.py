@@ -15,11 +15,11 @@ from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
 from quorate.execute.wasm.wasi.tree import AnyInode, FileTree, PathEnd
 from quorate.hosting.merkle_dag import ITEM_BYTES, Pieces, put_listing
-from quorate.model.service_release import FolderItem, Release
-from quorate.model.service_slot import SENT_BYTES_MAX, SENT_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import FILES_MAX, PATH_DEPTH_MAX
+from quorate.model.services.service_release import FolderItem, Release
+from quorate.model.services.service_slot import SENT_BYTES_MAX, SENT_MAX
 from quorate.model.units import Digest
-from quorate.model.workspace import FILES_MAX, PATH_DEPTH_MAX
 from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.state import PieceFile, PieceFolder, PieceReader
 

@@ -32,14 +32,14 @@ from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasmtime_engine import CompiledProgram, HostFault, WasmtimeEngine, call_export
 from quorate.hosting.chunked_bodies import read_body
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
-from quorate.model.codec import encode
 from quorate.model.program import GIVEN
-from quorate.model.service_release import Release
-from quorate.model.service_slot import MESSAGE_LOG_BYTES_MAX
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import NO_WORKSPACE, Workspace
+from quorate.model.serialization.codec import encode
+from quorate.model.services.service_release import Release
+from quorate.model.services.service_slot import MESSAGE_LOG_BYTES_MAX
+from quorate.model.services.web import HEADERS_BYTES_MAX, sentence
 from quorate.model.units import MIB
-from quorate.model.web import HEADERS_BYTES_MAX, sentence
-from quorate.model.workspace import NO_WORKSPACE, Workspace
 from quorate.products.services.runtime import cgi
 from quorate.products.services.runtime.file_tree import AppTree, RequestTree
 from quorate.products.services.runtime.messages import START_FUEL, TAKEOVER_FUEL, module_in

@@ -13,10 +13,10 @@ from quorate.execute.engine import MEMORY_BYTES_MAX, WASM_PAGE_BYTES
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 from quorate.hosting.merkle_dag import Branch, Pieces, build_item_branch, read_file, read_listing
-from quorate.model.service_release import NATIVE_FUEL, RUN_MS_MAX, RUN_MS_MIN, Release
-from quorate.model.service_slot import MESSAGE_LOG_BYTES_MAX, SENT_MAX, SentBytes
+from quorate.model.services.service_release import NATIVE_FUEL, RUN_MS_MAX, RUN_MS_MIN, Release
+from quorate.model.services.service_slot import MESSAGE_LOG_BYTES_MAX, SENT_MAX, SentBytes
+from quorate.model.services.web import WebReply
 from quorate.model.units import MIB, Count, Hash, Word
-from quorate.model.web import WebReply
 from quorate.products.services.runtime.piece_exchange import PieceFound, PiecesMade, PieceWanted
 from quorate.products.services.runtime.runner_interface import AppCall, AppState
 

@@ -14,9 +14,9 @@ from quorate.errors import TooLarge
 from quorate.execute.wasm.wasi.inodes import FolderInode, Inode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, NAME_FUEL
 from quorate.hosting.merkle_dag import ITEM_BYTES, Pieces, put_listing
-from quorate.model.service_release import FolderItem
+from quorate.model.runs.workspace import PACKAGES, PATH_DEPTH_MAX
+from quorate.model.services.service_release import FolderItem
 from quorate.model.units import Digest
-from quorate.model.workspace import PACKAGES, PATH_DEPTH_MAX
 from quorate.products.services.runtime.file_tree import kept_entries, require_shape, too_wide
 from quorate.products.services.runtime.state import PieceFile, PieceReader
 

@@ -15,7 +15,7 @@ import bcrypt
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.inodes import FileInode
 from quorate.execute.wasm.wasi.meter import FUEL_RESERVE, FuelMeter, GuestStopped
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 REQUEST = struct.Struct("<8s5Q")

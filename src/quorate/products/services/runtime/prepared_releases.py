@@ -24,7 +24,7 @@ from quorate.execute.runtimes.store import RuntimeStore, opened, parts_of
 from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles
 from quorate.hosting.merkle_dag import Pieces
 from quorate.model.program import FIRST_ENGINE
-from quorate.model.service_release import Release
+from quorate.model.services.service_release import Release
 from quorate.model.units import KIB, MIB
 from quorate.products.services.runtime.fork_server import COMMAND
 from quorate.products.services.runtime.messages import module_branch, module_in, release_fault

@@ -13,7 +13,7 @@ from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.inodes import FolderInode, Inode
 from quorate.execute.wasm.wasi.meter import NAME_FUEL
 from quorate.execute.wasm.wasi.tree import AnyInode, PathEnd
-from quorate.model.service_release import FolderItem
+from quorate.model.services.service_release import FolderItem
 from quorate.products.services.runtime import overlay
 from quorate.products.services.runtime.file_tree import RequestTree
 from quorate.products.services.runtime.overlay import CODE_FOLDERS, REMOVED, OverlayFolder

@@ -8,10 +8,10 @@ from typing import Protocol
 import msgspec
 
 from quorate.hosting.merkle_dag import Pieces
-from quorate.model.service_release import Release
-from quorate.model.service_slot import MessageOrigin
+from quorate.model.services.service_release import Release
+from quorate.model.services.service_slot import MessageOrigin
+from quorate.model.services.web import WebReply, WebRequest
 from quorate.model.units import Digest
-from quorate.model.web import WebReply, WebRequest
 
 IMPORT_FAILED = "the app does not start: "
 """The beginning of the reply to a request for which the app could not be imported."""

@@ -20,8 +20,8 @@ from quorate.hosting.merkle_dag import (
     parse_listing,
     read_chunk,
 )
-from quorate.model.service_release import FolderItem
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.services.service_release import FolderItem
 from quorate.model.units import DIGEST_BYTES, Digest
 
 PIECE_FUEL = 200_000

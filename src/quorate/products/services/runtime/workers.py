@@ -20,8 +20,8 @@ from quorate.execute.resident_memory import ResidentMemory
 from quorate.execute.runtimes.store import KEY_FILE, RuntimeStore
 from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, locate_user_store
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces
-from quorate.model.service_release import Release
-from quorate.model.web import OWN_PATHS, WebHeader, WebReply, WebRequest, sentence
+from quorate.model.services.service_release import Release
+from quorate.model.services.web import OWN_PATHS, WebHeader, WebReply, WebRequest, sentence
 from quorate.products.services.runtime import cgi, messages
 from quorate.products.services.runtime.fork_server import forked_process, kill
 from quorate.products.services.runtime.native.releases import PackageSupply

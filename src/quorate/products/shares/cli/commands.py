@@ -21,7 +21,7 @@ from quorate.cli.options.option_cache import PreparedApp
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.model.demands import allowed_parts
-from quorate.model.mpc_session import TWO_CAN_READ
+from quorate.model.shares.mpc_session import TWO_CAN_READ
 from quorate.products.shares.cli.owners import add_owner_commands
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.client.formatting.mpc_results import plain_value, value_lines
 from quorate.client.results.result import Result
-from quorate.model.mpc_session import TWO_CAN_READ
+from quorate.model.shares.mpc_session import TWO_CAN_READ
 
 if TYPE_CHECKING:
     from quorate.tables import DataTable

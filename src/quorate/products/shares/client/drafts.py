@@ -14,11 +14,11 @@ from quorate.client.drafting.builder import NO_DEMANDS, Builder
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import sealed_bytes
 from quorate.errors import InvalidField, TooLarge
-from quorate.model.codec import encode
 from quorate.model.demands import operators_named
 from quorate.model.job import DEFAULT_LIMITS, INPUT_BYTES_MAX, PARTS
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.program import Program
+from quorate.model.serialization.codec import encode
 from quorate.mpc.plans.arrays import require_inputs
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, NoReturn, TypeVar
 
 from quorate.errors import InvalidField, NotOnShares
-from quorate.model.mpc_plan import STEPS_MAX
+from quorate.model.job_parts.mpc_plan import STEPS_MAX
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.refusals import unsupported
 from quorate.products.shares.client.tracing.secret import SUPPORTED, TRACING, Secret, apply, secrets_in, shared

@@ -22,8 +22,8 @@ from quorate.client.draft import Draft
 from quorate.client.job_hook import ATTEMPTS, OnSubmitted
 from quorate.client.unset import UNSET, drop_unset
 from quorate.errors import InvalidField, WrongArguments
-from quorate.model.mpc_session import TWO_CAN_READ
-from quorate.model.views import Quote
+from quorate.model.responses.views import Quote
+from quorate.model.shares.mpc_session import TWO_CAN_READ
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.drafts import PlanOptions, draft_of

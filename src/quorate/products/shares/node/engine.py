@@ -17,9 +17,9 @@ from quorate.execute.core_limit import NO_CORE_LIMIT, CoreLimit
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.parties.task import RUNS_PLANS, AskParty, PartyEnded, PartyRound, PartyTask, PartyWorkers, RunParty
 from quorate.execute.parties.workers import JailedParties
-from quorate.model.codec import encode
 from quorate.model.offer import Offer
-from quorate.model.trap import RunStatus
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import encode
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.mpc.faults import SENTENCES
 from quorate.mpc.session import TICK_MS, SlotHeld, Worked

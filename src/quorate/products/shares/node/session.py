@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from quorate.errors import PeerError
 from quorate.execute.parties.task import PartyTask
-from quorate.model.mpc_session import SessionRecord
+from quorate.model.shares.mpc_session import SessionRecord
 from quorate.model.units import NodeId
 from quorate.mpc import session
 from quorate.mpc.frames import GREETING, PIECE_BYTES, FrameHead, SealedLine, head_of, mark_of

@@ -23,7 +23,7 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import OUTSIDE, JobFolders
 from quorate.guest.calling import FUNCTION
 from quorate.guest.values import unpack
-from quorate.model.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_fault
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.file_consent import OPTIONS_MAX, Need, common_name, too_many
 from quorate.scripts.job_files import FoundFile, listed, named_as, placed

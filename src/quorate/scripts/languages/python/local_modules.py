@@ -24,7 +24,7 @@ from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
 from quorate.files.script_source import python_source, syntax_of
-from quorate.model.workspace import FILES_MAX, path_fault
+from quorate.model.runs.workspace import FILES_MAX, path_fault
 from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below, package_root
 from quorate.scripts.languages.python.source_analysis import PythonFile
 

@@ -28,7 +28,7 @@ from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.files.script_source import python_source, syntax_of
 from quorate.files.user_notes import ImportantNote
-from quorate.model.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_fault
 from quorate.scripts.job_files import Named, placed
 from quorate.scripts.languages.python.import_paths import ImportFolders, layout_of
 from quorate.scripts.languages.python.local_modules import OwnModule, OwnModules

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from quorate.execute.runtimes.known_starters import KnownStarter, prefer_stored
 from quorate.execute.starter_packing import join_starter, packed_sources
-from quorate.model.workspace import PACKAGES, RunFile
+from quorate.model.runs.workspace import PACKAGES, RunFile
 
 _PATTERN = rb"""(?<=["'])[\w./=-]*\*[\w./=*?-]*(?=\\?["'])"""
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"

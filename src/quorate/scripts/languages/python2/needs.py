@@ -11,7 +11,7 @@ from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
 from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.version_options import UnmetPin
 from quorate.environments.wheels.declared_packages import Declarations
-from quorate.model.environment_lock import PYTHON_2_VERSION
+from quorate.model.locks.environment_lock import PYTHON_2_VERSION
 
 
 class Python2Needs(InterpreterNeeds):

@@ -18,7 +18,7 @@ from quorate.environments.version_options import VersionOptions
 from quorate.errors import QuorateError, UserError
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
-from quorate.model.source_lock import ORIGIN_TITLES
+from quorate.model.locks.source_lock import ORIGIN_TITLES
 from quorate.scripts.languages.r.declarations import RDeclarations, read_r_declarations, warn_of_profile
 from quorate.scripts.languages.r.known_packages import CONDA_PACKAGES, PACKAGE_NAME
 from quorate.scripts.languages.r.library import Library, read_library

@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from quorate.errors import BrokenLog, InvalidField
-from quorate.model.output import Output
-from quorate.model.workspace import RunFile
+from quorate.model.runs.output import Output
+from quorate.model.runs.workspace import RunFile
 from quorate.products.clauses.agent.rerun import first_difference
 from quorate.products.clauses.audit.file_retention import due_files
 from quorate.products.clauses.audit.index import FileUse

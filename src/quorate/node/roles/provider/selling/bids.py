@@ -14,10 +14,10 @@ from quorate.market.asks.bidder import Bidding, BidEvent, Show
 from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Roster
 from quorate.model.buying import Way
-from quorate.model.codec import Value, decode
 from quorate.model.effects import Send
+from quorate.model.market.request_for_offers import Ask, AskReply, BidsClosed
 from quorate.model.offer import Offer
-from quorate.model.request_for_offers import Ask, AskReply, BidsClosed
+from quorate.model.serialization.codec import Value, decode
 from quorate.model.units import DAY_MS, Digest
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

@@ -13,9 +13,9 @@ from quorate.market.channel import ChannelState, Earned, Proved, VoucherCame, is
 from quorate.market.channel_dues import slice_micro
 from quorate.market.pricing import spend_at_most
 from quorate.messaging.envelopes import Message
-from quorate.model.channel import ChannelOpened, Voucher
-from quorate.model.codec import decode
 from quorate.model.effects import Effect
+from quorate.model.payments.channel import ChannelOpened, Voucher
+from quorate.model.serialization.codec import decode
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn

@@ -12,7 +12,7 @@ from quorate.market.amount_formatting import in_credits
 from quorate.market.friends import charged, favour_of, guarantor_of
 from quorate.market.pricing import billed, job_price_at_most, meter_of, price, prices_for
 from quorate.model.offer import Offer, Prices
-from quorate.model.trap import is_votable
+from quorate.model.runs.trap import is_votable
 from quorate.model.units import NodeId
 from quorate.node.friends import Friends
 from quorate.node.loop_turn import Turn

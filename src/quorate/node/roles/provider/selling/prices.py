@@ -13,7 +13,7 @@ from quorate.errors import ContradictoryOptions, InvalidField, TooFast
 from quorate.market.asks.answers import Seller
 from quorate.market.repricing import FINE, PRICE_MAX, PriceRule, first_tariff, followed, prices_at
 from quorate.model.offer import Offer, Prices
-from quorate.model.provider_price_views import PriceOrder, PriceView
+from quorate.model.responses.provider_price_views import PriceOrder, PriceView
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, Millis
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node

@@ -14,10 +14,10 @@ from quorate.market import reservations
 from quorate.market.reservations import NO_ROOM
 from quorate.messaging.envelopes import Message
 from quorate.model.buying import Hold
-from quorate.model.codec import decode
+from quorate.model.market.preemption import KeepMachines, MachinesKept
+from quorate.model.market.request_for_offers import Ask
 from quorate.model.offer import Offer, prices_of
-from quorate.model.preemption import KeepMachines, MachinesKept
-from quorate.model.request_for_offers import Ask
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn

@@ -8,8 +8,8 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.market.asks.answers import Seller
 from quorate.market.pricing import in_tiers, price_at_most
 from quorate.market.reservations import for_nothing, stoppable
+from quorate.model.market.request_for_offers import Ask
 from quorate.model.offer import Offer
-from quorate.model.request_for_offers import Ask
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

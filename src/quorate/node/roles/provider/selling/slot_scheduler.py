@@ -13,8 +13,8 @@ from quorate.jobs.member.lease import LeaseState
 from quorate.market.slots import SlotUser, free_for, moves
 from quorate.model.buying import FIRM, Hold
 from quorate.model.job import JobCore
-from quorate.model.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
-from quorate.model.trap import RunStatus
+from quorate.model.market.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.node.node import Node
 from quorate.node.timers import set_within

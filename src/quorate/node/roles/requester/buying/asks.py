@@ -23,11 +23,11 @@ from quorate.market.offer_book import Listing
 from quorate.market.pricing import job_price_at_most, prices_for
 from quorate.messaging.envelopes import Message
 from quorate.model.buying import Buy
-from quorate.model.codec import Value, decode
 from quorate.model.effects import Send
 from quorate.model.job import JobCore
+from quorate.model.market.request_for_offers import Ask, AskReply, Bid
 from quorate.model.offer import Offer
-from quorate.model.request_for_offers import Ask, AskReply, Bid
+from quorate.model.serialization.codec import Value, decode
 from quorate.model.transaction import Answer
 from quorate.model.units import JobId, MicroCredits, Millis
 from quorate.node.loop_turn import Turn, in_turn

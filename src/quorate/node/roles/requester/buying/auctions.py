@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from quorate.crypto.digests import value_digest
 from quorate.errors import QuorateError
 from quorate.market.offer_search import Wanted, rings, subjects_in
-from quorate.model.codec import decode, encode
-from quorate.model.discovery import REPLY_BYTES_MAX
-from quorate.model.market_views import OpenAuction
-from quorate.model.request_for_offers import Ask
+from quorate.model.market.discovery import REPLY_BYTES_MAX
+from quorate.model.market.request_for_offers import Ask
+from quorate.model.responses.market_views import OpenAuction
+from quorate.model.serialization.codec import decode, encode
 from quorate.node.discovery import DiscoveryReply
 from quorate.node.node import Node
 

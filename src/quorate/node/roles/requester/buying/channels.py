@@ -20,11 +20,11 @@ from quorate.market.offer_fit import misfit
 from quorate.market.price_weights import DEAR_BELOW_PPM, FULL_PPM, compute_price_factors
 from quorate.market.pricing import priced, spend_at_most
 from quorate.messaging.envelopes import Message
-from quorate.model.channel import AskVoucher
-from quorate.model.codec import decode
 from quorate.model.effects import Bill, Cover, Effect
 from quorate.model.job import Job, JobCore
-from quorate.model.signed_statements import Signed
+from quorate.model.payments.channel import AskVoucher
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn

@@ -16,10 +16,10 @@ from quorate.credentials.verify import IssuersClaims, TrustFiles, claims_of, hol
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadCredential, QuorateError
 from quorate.home.trust_store import TrustStore
-from quorate.model.discovery import KNOWN_MAX
-from quorate.model.grant import did_of
+from quorate.model.market.discovery import KNOWN_MAX
 from quorate.model.offer import CREDENTIALS_MAX, Offer
 from quorate.model.units import Digest, NodeId
+from quorate.model.users.grant import did_of
 from quorate.node.node import Node
 
 AT_ONCE = 16

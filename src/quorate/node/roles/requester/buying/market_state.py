@@ -22,18 +22,18 @@ from quorate.market.offer_book import Book, Listing
 from quorate.market.offer_search import Wanted
 from quorate.market.slot_waits import may_prefer_idle_providers
 from quorate.model.agreement import Agreement
-from quorate.model.codec import decode
-from quorate.model.discovery import WANTED
-from quorate.model.identity import POST_QUANTUM, KeyBundle, Suite
 from quorate.model.job import Job, JobCore
+from quorate.model.market.discovery import WANTED
 from quorate.model.network import Genesis, check_caps
 from quorate.model.offer import Offer, Prices
 from quorate.model.protocols import OLDEST
-from quorate.model.signed_statements import Signed
+from quorate.model.responses.views import Quote
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.identity import POST_QUANTUM, KeyBundle, Suite
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
-from quorate.model.views import Quote
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200

@@ -21,11 +21,11 @@ from quorate.market.offer_search import ANY, Wanted, is_promising, offer_on
 from quorate.messaging.envelopes import Message
 from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.model.agreement import Roster
-from quorate.model.codec import decode
-from quorate.model.discovery import KNOWN_MAX
+from quorate.model.market.discovery import KNOWN_MAX
 from quorate.model.offer import Offer
-from quorate.model.signature import Stamp
-from quorate.model.signed_statements import Signed
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signature import Stamp
+from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.discovery import DiscoveryReply

@@ -17,10 +17,10 @@ from cachetools import LRUCache
 from quorate.market import offer_search
 from quorate.market.offer_search import ANY, Ring, Wanted
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.discovery import KNOWN_MAX, WANTED
 from quorate.model.job import JobCore
-from quorate.model.signed_statements import Hello
+from quorate.model.market.discovery import KNOWN_MAX, WANTED
+from quorate.model.serialization.codec import decode
+from quorate.model.signing.signed_statements import Hello
 from quorate.model.units import Millis
 from quorate.node.discovery import DiscoveryReply
 from quorate.node.loop_turn import Turn

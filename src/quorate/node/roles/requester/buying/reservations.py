@@ -25,12 +25,18 @@ from quorate.market.channel import Close, Pay
 from quorate.market.offer_book import Listing
 from quorate.messaging.envelopes import Message
 from quorate.model.buying import Hold
-from quorate.model.channel import AskVoucher
-from quorate.model.codec import decode
 from quorate.model.job import JobCore
+from quorate.model.market.preemption import (
+    KeepMachines,
+    MachinesKept,
+    ReservationList,
+    ReservationView,
+    ReservationWish,
+)
+from quorate.model.market.request_for_offers import Ask, AskedWork
 from quorate.model.offer import Offer
-from quorate.model.preemption import KeepMachines, MachinesKept, ReservationList, ReservationView, ReservationWish
-from quorate.model.request_for_offers import Ask, AskedWork
+from quorate.model.payments.channel import AskVoucher
+from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.channels import ChannelSide
 from quorate.node.loop_turn import Turn, in_turn

@@ -11,7 +11,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
-from quorate.model.views import SpotMark
+from quorate.model.responses.views import SpotMark
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS

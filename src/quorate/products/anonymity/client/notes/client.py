@@ -19,13 +19,11 @@ from quorate.crypto.digests import KEY_BYTES, digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import own_registration, signed_order
-from quorate.model.codec import decode
-from quorate.model.identity import Suite
 from quorate.model.job import Job
-from quorate.model.money import MoneyOrder
 from quorate.model.network import Genesis
 from quorate.model.network_membership import is_name
-from quorate.model.note import (
+from quorate.model.payments.money import MoneyOrder
+from quorate.model.payments.note import (
     CROWD_ACCOUNTS_MIN,
     CROWD_NOTES_MIN,
     NOTE_FEE_MICRO,
@@ -37,8 +35,10 @@ from quorate.model.note import (
     ShieldPayouts,
     SpendNote,
 )
-from quorate.model.service_receipt import RecordProof
-from quorate.model.ticket import AMOUNTS_MICRO
+from quorate.model.payments.ticket import AMOUNTS_MICRO
+from quorate.model.serialization.codec import decode
+from quorate.model.services.service_receipt import RecordProof
+from quorate.model.signing.identity import Suite
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import notes as note_endpoints

@@ -20,8 +20,8 @@ from quorate.crypto.digests import digest
 from quorate.crypto.signing import Identity
 from quorate.errors import PolicyRefused
 from quorate.files.keys import write_secret
-from quorate.model.identity import Suite
-from quorate.model.note import NoteKind
+from quorate.model.payments.note import NoteKind
+from quorate.model.signing.identity import Suite
 from quorate.model.units import NodeId
 from quorate.products.anonymity.client.one_time_identities import Holder, HolderFolder
 

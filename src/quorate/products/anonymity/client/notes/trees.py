@@ -11,7 +11,7 @@ from quorate.client.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment
 from quorate.model.network import Genesis
-from quorate.model.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NoteAdded, NoteKind, NotePage, NoteQuestion
+from quorate.model.payments.note import CROWD_ACCOUNTS_MIN, CROWD_NOTES_MIN, NoteAdded, NoteKind, NotePage, NoteQuestion
 from quorate.model.units import DIGEST_BYTES
 from quorate.products.anonymity.api import notes as note_endpoints
 from quorate.products.anonymity.client.notes.files import NoteFolder

@@ -24,8 +24,7 @@ from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import nameless_account, signed_order
-from quorate.model.codec import encode, type_tag
-from quorate.model.ticket import (
+from quorate.model.payments.ticket import (
     AMOUNTS_MICRO,
     BuyTicket,
     RedeemTicket,
@@ -37,6 +36,7 @@ from quorate.model.ticket import (
     TicketTerms,
     valid_until_ms,
 )
+from quorate.model.serialization.codec import encode, type_tag
 from quorate.model.units import AMOUNT_MAX, Millis
 from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import tickets as endpoints

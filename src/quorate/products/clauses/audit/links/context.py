@@ -10,8 +10,8 @@ import msgspec
 
 from quorate.credentials.dids import WEB, Documents
 from quorate.credentials.verify import TrustFiles
-from quorate.model.identity import KeyBundle
 from quorate.model.outcome import Receipt
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest
 from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.events import Event

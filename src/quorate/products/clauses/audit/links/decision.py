@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 from quorate.policy.facts import JobQuestion, job_facts, offer_facts
 from quorate.policy.job_start import judged, shadow_lines
 from quorate.policy.rulebook import Rulebook

@@ -14,14 +14,14 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.native.program import native_program
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.wasm.import_policy import ENTRY_DEFAULT
-from quorate.model.codec import decode, encode
-from quorate.model.contract_call import CALL_OUTCOME
-from quorate.model.grant import did_of
+from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job import JobCore
-from quorate.model.job_labels import Cause, JobLabels
+from quorate.model.job_parts.job_labels import Cause, JobLabels
 from quorate.model.outcome import Receipt
 from quorate.model.program import BYTECODE
-from quorate.model.workspace import RUN_INPUT
+from quorate.model.runs.workspace import RUN_INPUT
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.users.grant import did_of
 from quorate.products.clauses.audit.attachments import unsalted
 from quorate.products.clauses.audit.links.context import Story, VerifiedStep
 from quorate.products.clauses.rules.clause import SEALED_SOURCE, Input, Step

@@ -10,7 +10,7 @@ import msgspec
 
 from quorate.client.formatting.units import plural
 from quorate.execute.functions.catalogue import CatalogueModel
-from quorate.model.media_types import NPY
+from quorate.model.job_parts.media_types import NPY
 from quorate.model.units import KIB
 from quorate.products.models.client.tasks.plan import Piece, Plan, require_characters
 from quorate_models.arguments import Arguments

@@ -9,7 +9,7 @@ from functools import partial
 
 from quorate.client.formatting.units import plural
 from quorate.execute.functions.catalogue import CatalogueModel
-from quorate.model.media_types import WAV
+from quorate.model.job_parts.media_types import WAV
 from quorate.model.units import MIB
 from quorate.products.models.client.tasks.plan import Piece, Plan, mono_wav, require_characters
 from quorate_models import sentences

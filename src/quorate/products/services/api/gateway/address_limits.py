@@ -12,7 +12,7 @@ from starlette.requests import Request
 
 from quorate.api.uvicorn_server import address_group
 from quorate.errors import TooFast
-from quorate.model.service_reads import LEASE_MS
+from quorate.model.services.service_reads import LEASE_MS
 from quorate.model.units import MIB
 from quorate.products.services.rules.backend import Served
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 
 from quorate.errors import InvalidField
-from quorate.model import web
-from quorate.model.service_api import ServiceVisit
+from quorate.model.services import web
+from quorate.model.services.service_api import ServiceVisit
 from quorate.products.services.api.gateway.http_filter import message_of, refusal_of, request_of
 from quorate.products.services.rules.backend import Backend
 from quorate.products.services.rules.slot_execution import UNDONE_HEADER

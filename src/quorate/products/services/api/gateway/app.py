@@ -23,9 +23,8 @@ from quorate.api.server_sent_events import send_until_gone
 from quorate.api.uvicorn_server import USUAL, ConnectionLimits, affordable, answer_on
 from quorate.errors import QuorateError, TooFast, TooLarge
 from quorate.hosting.chunked_bodies import refuse_large_body
-from quorate.model.service import is_service_name
-from quorate.model.units import DIGEST_BYTES, MIB
-from quorate.model.web import (
+from quorate.model.services.service import is_service_name
+from quorate.model.services.web import (
     OWN_PATHS,
     READ_REPLY_BYTES_MAX,
     READING_METHODS,
@@ -34,6 +33,7 @@ from quorate.model.web import (
     sentence,
     steps_of,
 )
+from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.products.services.api.gateway import http_filter
 from quorate.products.services.api.gateway.address_limits import AddressLimits, visitor_of
 from quorate.products.services.rules.backend import Backend, Served

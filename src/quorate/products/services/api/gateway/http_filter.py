@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import TypeAlias
 
-from quorate.model.service_slot import ServiceMessage
-from quorate.model.web import (
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import (
     HEADERS_BYTES_MAX,
     HEADERS_MAX,
     HOP_HEADERS,

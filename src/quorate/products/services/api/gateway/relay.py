@@ -18,8 +18,8 @@ from msgspec.structs import replace
 
 from quorate.api.socket_frames import read_message, write_message
 from quorate.errors import NoNetwork, QuorateError
-from quorate.model.service_slot import ServiceMessage
-from quorate.model.web import WebReply, WebRequest, sentence
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import WebReply, WebRequest, sentence
 from quorate.products.services.rules.backend import Served
 
 if TYPE_CHECKING:

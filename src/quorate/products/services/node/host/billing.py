@@ -10,11 +10,11 @@ from functools import partial
 
 from quorate.hosting.keys import SlotKey, has_signed
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode
 from quorate.model.effects import Post
-from quorate.model.service import ServiceRecord
-from quorate.model.service_bill import BillSigned, MemberTally, PostBill, ServiceBill
-from quorate.model.service_slot import SeatSignature, ServiceHead
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_bill import BillSigned, MemberTally, PostBill, ServiceBill
+from quorate.model.services.service_slot import SeatSignature, ServiceHead
 from quorate.model.transaction import Answer
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
 from quorate.node.loop_turn import Asker, Turn

@@ -11,8 +11,14 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from quorate.hosting.keys import has_signed
-from quorate.model.service_replication import DraftRan, SlotDrafted, SlotOpened
-from quorate.model.service_slot import SLOT_MESSAGES_MAX, DraftResult, MessageSlot, SeatSignature, SignedDraftResult
+from quorate.model.services.service_replication import DraftRan, SlotDrafted, SlotOpened
+from quorate.model.services.service_slot import (
+    SLOT_MESSAGES_MAX,
+    DraftResult,
+    MessageSlot,
+    SeatSignature,
+    SignedDraftResult,
+)
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.products.services.node.host.member_context import MemberContext

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import deque
 from typing import NamedTuple
 
-from quorate.model.service_reads import LEASE_MS, AskEvents, EventsShown, NumberedEvent
-from quorate.model.service_slot import SlotEntry, StreamEvent
+from quorate.model.services.service_reads import LEASE_MS, AskEvents, EventsShown, NumberedEvent
+from quorate.model.services.service_slot import SlotEntry, StreamEvent
 from quorate.model.units import MIB, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.products.services.rules.stream_merger import EVENT_BYTES

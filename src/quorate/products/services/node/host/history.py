@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.model.codec import decode, encode
-from quorate.model.service_admin_calls import CALL_BYTES_MAX, CALL_PIECES_MAX, AskHistory, HistoryPart
-from quorate.model.service_slot import SLOT_MESSAGES_MAX, ServiceHead, ServiceLetter, SlotEntry
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service_admin_calls import CALL_BYTES_MAX, CALL_PIECES_MAX, AskHistory, HistoryPart
+from quorate.model.services.service_slot import SLOT_MESSAGES_MAX, ServiceHead, ServiceLetter, SlotEntry
 from quorate.model.units import AMOUNT_MAX, DAY_MS, Digest
 from quorate.node.rows import pack, unpack
 from quorate.products.services.node.host.rows import ENTRY, NAME, OWN, UNSENT, ServiceRows

@@ -9,9 +9,9 @@ from typing import NamedTuple, TypeAlias
 
 from quorate.errors import QuorateError
 from quorate.hosting.keys import ServiceKey, SlotKey
-from quorate.model.service import ServiceRecord
-from quorate.model.service_release import Release
-from quorate.model.service_slot import ServiceHead, SlotEntry
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_release import Release
+from quorate.model.services.service_slot import ServiceHead, SlotEntry
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.history import ServiceHistory

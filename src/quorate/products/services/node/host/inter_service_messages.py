@@ -14,10 +14,10 @@ from quorate.errors import NoNetwork
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.keys import has_signed
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.service import ServiceRecord
-from quorate.model.service_replication import LetterSent, MessageServed, NamedLetter
-from quorate.model.service_slot import SeatSignature, SlotEntry
+from quorate.model.serialization.codec import decode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_replication import LetterSent, MessageServed, NamedLetter
+from quorate.model.services.service_slot import SeatSignature, SlotEntry
 from quorate.model.units import DAY_MS, Digest, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.timers import set_within

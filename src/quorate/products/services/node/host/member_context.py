@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from quorate.hosting.keys import SlotKey
-from quorate.model.codec import Value
-from quorate.model.service import ServiceRecord
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import ServiceRecord
 from quorate.model.units import NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 
 from quorate.hosting.head_chain import build_leaf_proof, build_leaf_tree, message_id
 from quorate.hosting.money import describe_halt
-from quorate.model.identity import KeyBundle
-from quorate.model.minimum_protocol import protocol_of
 from quorate.model.protocols import RULES
-from quorate.model.service import ServiceRecord
-from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed
-from quorate.model.service_slot import MessageOutcome, ServiceMessage, SlotEntry
+from quorate.model.serialization.minimum_protocol import protocol_of
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_replication import MessageRefused, MessageSent, MessageServed
+from quorate.model.services.service_slot import MessageOutcome, ServiceMessage, SlotEntry
+from quorate.model.services.web import WebReply, sentence
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest, NodeId
-from quorate.model.web import WebReply, sentence
 from quorate.node.loop_turn import Turn
 from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.pending_messages import FORGOTTEN_MS, WaitingMessage, WaitingMessages

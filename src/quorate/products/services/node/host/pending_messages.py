@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from quorate.model.service_slot import SLOT_BYTES_MAX, SLOT_MESSAGES_MAX, ServiceMessage
+from quorate.model.services.service_slot import SLOT_BYTES_MAX, SLOT_MESSAGES_MAX, ServiceMessage
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.products.services.rules.admission import MESSAGE_OVERHEAD_BYTES, message_bytes
 from quorate.products.services.rules.failure_detector import CROWDED_OUT_MS

@@ -17,9 +17,9 @@ from quorate.hosting.chunked_bodies import put_body
 from quorate.hosting.head_chain import build_read_statement, compute_milestone
 from quorate.hosting.merkle_dag import FOLDER, Branch, HeldPieces, walk_chunks
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode
-from quorate.model.service_admin_calls import CALL_BYTES_MAX
-from quorate.model.service_reads import (
+from quorate.model.serialization.codec import Value, decode
+from quorate.model.services.service_admin_calls import CALL_BYTES_MAX
+from quorate.model.services.service_reads import (
     LEASE_MS,
     READ_NOTES_MAX,
     AskEvents,
@@ -36,9 +36,9 @@ from quorate.model.service_reads import (
     ReadServed,
     SitePiecesGiven,
 )
-from quorate.model.service_slot import SENT_BYTES_MAX, ServiceHead, SlotEntry
+from quorate.model.services.service_slot import SENT_BYTES_MAX, ServiceHead, SlotEntry
+from quorate.model.services.web import READ_REPLY_BYTES_MAX, READING_METHODS, WebReply, WebRequest
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.model.web import READ_REPLY_BYTES_MAX, READING_METHODS, WebReply, WebRequest
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.timers import set_within

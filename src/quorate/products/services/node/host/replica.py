@@ -14,12 +14,19 @@ from msgspec.structs import replace
 from quorate.errors import MalformedBytes, NotServing, QuorateError
 from quorate.hosting.head_chain import build_first_head, compute_milestone, list_roots
 from quorate.hosting.merkle_dag import DATA, FOLDER, RELEASE, RELEASE_BRANCHES_MAX, Branch, find_missing_chunks
-from quorate.model.codec import decode, encode
-from quorate.model.minimum_protocol import protocol_of
 from quorate.model.protocols import RULES
-from quorate.model.service import ServiceRecord
-from quorate.model.service_admin_calls import AskTrial, CallDeclined, TrialShown
-from quorate.model.service_slot import AgreedSlot, MessageSlot, Milestone, ServiceHead, ServiceMessage, SlotEntry
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.serialization.minimum_protocol import protocol_of
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_admin_calls import AskTrial, CallDeclined, TrialShown
+from quorate.model.services.service_slot import (
+    AgreedSlot,
+    MessageSlot,
+    Milestone,
+    ServiceHead,
+    ServiceMessage,
+    SlotEntry,
+)
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.node.loop_turn import Turn, Work
 from quorate.node.node import Node

@@ -14,8 +14,8 @@ from quorate.errors import WorldError
 from quorate.hosting.head_chain import compute_milestone, is_agreed, is_signed_by_leader, slot_digest
 from quorate.hosting.keys import has_signed
 from quorate.hosting.money import describe_halt
-from quorate.model.service_replication import SeatBeat, SlotDrafted, SlotOpened, SlotRan
-from quorate.model.service_slot import (
+from quorate.model.services.service_replication import SeatBeat, SlotDrafted, SlotOpened, SlotRan
+from quorate.model.services.service_slot import (
     AgreedSlot,
     MessageSlot,
     SeatSignature,

@@ -12,8 +12,8 @@ from quorate.errors import NotAllowed, NotServing, QuorateError
 from quorate.execute.allowance import charged, turn_of
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import RELEASE, RELEASE_BRANCHES_MAX, Branch, find_missing_chunks, read_release
-from quorate.model.codec import Value, decode, type_tag, type_tag_in
-from quorate.model.service_admin_calls import (
+from quorate.model.serialization.codec import Value, decode, type_tag, type_tag_in
+from quorate.model.services.service_admin_calls import (
     CALL_BYTES_MAX,
     CALL_PIECES_MAX,
     AskHead,
@@ -30,9 +30,9 @@ from quorate.model.service_admin_calls import (
     SealedCall,
     TrialShown,
 )
-from quorate.model.service_receipt import AnswerAttested, AskAttested, MemberWord
+from quorate.model.services.service_receipt import AnswerAttested, AskAttested, MemberWord
+from quorate.model.services.web import LINE_CHARACTERS_MAX, WebReply, sentence
 from quorate.model.units import NodeId
-from quorate.model.web import LINE_CHARACTERS_MAX, WebReply, sentence
 from quorate.node.loop_turn import in_turn
 from quorate.node.node import Node
 from quorate.node.organisation_caps import COMPILING, OrganisationCaps

@@ -18,15 +18,15 @@ from quorate.errors import NoNetwork, QuorateError
 from quorate.execute.packages.file_store import PackageFiles
 from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import V, decode
-from quorate.model.device_profiles import profile_named
+from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.offer import HostingOffer, Offer
-from quorate.model.service import ServiceRecord
-from quorate.model.service_admin_calls import SealedCall, SealedReply
-from quorate.model.service_bodies import UploadReport
-from quorate.model.service_reads import AskReadNotes
-from quorate.model.service_release import AskServiceKey, GiveServiceKey
-from quorate.model.service_replication import (
+from quorate.model.serialization.codec import V, decode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_admin_calls import SealedCall, SealedReply
+from quorate.model.services.service_bodies import UploadReport
+from quorate.model.services.service_reads import AskReadNotes
+from quorate.model.services.service_release import AskServiceKey, GiveServiceKey
+from quorate.model.services.service_replication import (
     DraftRan,
     LeaderDoubted,
     MessageSent,
@@ -36,7 +36,7 @@ from quorate.model.service_replication import (
     SlotRan,
     VowGiven,
 )
-from quorate.model.service_traffic import AskTraffic
+from quorate.model.services.service_traffic import AskTraffic
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node

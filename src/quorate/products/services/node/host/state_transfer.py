@@ -15,12 +15,12 @@ from quorate.errors import MalformedBytes, NoNetwork, NotServing, PeerError
 from quorate.hosting.head_chain import compute_milestone, is_entry_of, list_roots
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import RELEASE, Branch, HeldPieces, find_missing_chunks
-from quorate.model.codec import V, Value
-from quorate.model.service import ServiceRecord
-from quorate.model.service_admin_calls import CALL_PIECES_MAX, AskPieces, HistoryPart, PiecesGiven
-from quorate.model.service_slot import Milestone, SlotEntry
+from quorate.model.serialization.codec import V, Value
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_admin_calls import CALL_PIECES_MAX, AskPieces, HistoryPart, PiecesGiven
+from quorate.model.services.service_slot import Milestone, SlotEntry
+from quorate.model.services.web import ChunkedBody
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, NodeId
-from quorate.model.web import ChunkedBody
 from quorate.node.loop_turn import Turn, in_turn
 from quorate.node.node import Node
 from quorate.products.services.node.body_transfer import BodyTransfer

@@ -8,9 +8,9 @@ import msgspec
 
 from quorate.hosting.chunked_bodies import build_body_branch
 from quorate.hosting.merkle_dag import Branch
-from quorate.model.service_slot import MessageSlot
+from quorate.model.services.service_slot import MessageSlot
+from quorate.model.services.web import ChunkedBody
 from quorate.model.units import MIB
-from quorate.model.web import ChunkedBody
 from quorate.node.rows import pack, unpack
 from quorate.products.services.node.host.rows import OWN, ServiceRows
 

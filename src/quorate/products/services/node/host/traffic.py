@@ -13,10 +13,10 @@ from cachetools import FIFOCache
 from quorate.errors import BadSeal, NotServing
 from quorate.hosting.keys import ServiceKey
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import Value, decode, encode
-from quorate.model.service_admin_calls import CallDeclined, SealedCall
-from quorate.model.service_slot import SlotEntry
-from quorate.model.service_traffic import (
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.services.service_admin_calls import CallDeclined, SealedCall
+from quorate.model.services.service_slot import SlotEntry
+from quorate.model.services.service_traffic import (
     TRAFFIC_MINUTES,
     AskTraffic,
     CountingStart,
@@ -24,8 +24,8 @@ from quorate.model.service_traffic import (
     TrafficMinute,
     TrafficShown,
 )
+from quorate.model.services.web import WebReply
 from quorate.model.units import MINUTE_MS, Digest, Millis, NodeId
-from quorate.model.web import WebReply
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService

@@ -14,11 +14,11 @@ from functools import partial
 from quorate.errors import QuorateError
 from quorate.hosting.chunked_bodies import compute_body_limit, refuse_large_body
 from quorate.hosting.head_chain import message_id
-from quorate.model.service_bodies import UploadReport
-from quorate.model.service_replication import MessageRefused
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.services.service_bodies import UploadReport
+from quorate.model.services.service_replication import MessageRefused
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import ChunkedBody, WebReply, sentence
 from quorate.model.units import Digest, NodeId
-from quorate.model.web import ChunkedBody, WebReply, sentence
 from quorate.node.loop_turn import Turn, Work
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.host.member_context import MemberContext

@@ -6,11 +6,11 @@ from __future__ import annotations
 import logging
 
 from quorate.hosting.view_change import compute_takeover, is_valid_vow
-from quorate.model.codec import Value
 from quorate.model.effects import Post
-from quorate.model.service import NameLeader
-from quorate.model.service_replication import LeaderDoubted, VowGiven
-from quorate.model.service_slot import SeatSignature, SignedVow, Vow
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import NameLeader
+from quorate.model.services.service_replication import LeaderDoubted, VowGiven
+from quorate.model.services.service_slot import SeatSignature, SignedVow, Vow
 from quorate.model.transaction import Answer
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.node.loop_turn import Asker, Turn

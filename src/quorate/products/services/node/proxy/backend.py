@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Callable
 
 from quorate.errors import NoNetwork, QuorateError
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.service import ServiceRecord
-from quorate.model.service_reads import OutlookShown
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.serialization.codec import decode
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_reads import OutlookShown
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import WebReply, WebRequest, sentence
 from quorate.model.units import Digest
-from quorate.model.web import WebReply, WebRequest, sentence
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.proxy.event_streams import StreamFeeds

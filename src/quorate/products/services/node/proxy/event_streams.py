@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 
 from quorate.messaging.envelopes import Message
-from quorate.model.codec import decode
-from quorate.model.service_reads import LEASE_MS, AskEvents, EventsShown
-from quorate.model.service_slot import StreamEvent
+from quorate.model.serialization.codec import decode
+from quorate.model.services.service_reads import LEASE_MS, AskEvents, EventsShown
+from quorate.model.services.service_slot import StreamEvent
+from quorate.model.services.web import sentence
 from quorate.model.units import KIB, Digest, NodeId
-from quorate.model.web import sentence
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.timers import set_within

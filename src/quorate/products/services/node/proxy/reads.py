@@ -13,10 +13,10 @@ from quorate.errors import QuorateError
 from quorate.hosting.chunked_bodies import read_body
 from quorate.hosting.head_chain import build_read_statement
 from quorate.hosting.keys import has_signed
-from quorate.model.codec import Value, encode
-from quorate.model.service_reads import AskRead, PassReason, ReadPassed, ReadServed
+from quorate.model.serialization.codec import Value, encode
+from quorate.model.services.service_reads import AskRead, PassReason, ReadPassed, ReadServed
+from quorate.model.services.web import WebReply, WebRequest
 from quorate.model.units import NodeId
-from quorate.model.web import WebReply, WebRequest
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.member_selection import AVOIDED_FOR_MS, DOUBTED_FOR_MS, LIAR_FOR_MS

@@ -12,10 +12,10 @@ from cachetools import LRUCache
 from quorate.crypto.digests import blob_digest
 from quorate.errors import NotServing, UnknownBlob
 from quorate.hosting.merkle_dag import DATA, EMPTY_FOLDER, Branch, HeldPieces, list_children, read_file
-from quorate.model.codec import Value
-from quorate.model.service_reads import SITE_PIECES_MAX, AskSitePieces, SitePiecesGiven
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service_reads import SITE_PIECES_MAX, AskSitePieces, SitePiecesGiven
+from quorate.model.services.web import WebReply, WebRequest
 from quorate.model.units import KIB, MIB, Digest, NodeId
-from quorate.model.web import WebReply, WebRequest
 from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.site_compression import deflated, gzipped

@@ -10,11 +10,18 @@ from functools import partial
 
 from cachetools import FIFOCache
 
-from quorate.model.codec import Value
-from quorate.model.service import ServiceRecord
-from quorate.model.service_reads import AskOutlook, AskRead, OutlookShown, ReadPassed, ReadServed, SitePiecesGiven
-from quorate.model.service_replication import MessageRefused, MessageServed
-from quorate.model.service_traffic import ReadWithdrawn
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_reads import (
+    AskOutlook,
+    AskRead,
+    OutlookShown,
+    ReadPassed,
+    ReadServed,
+    SitePiecesGiven,
+)
+from quorate.model.services.service_replication import MessageRefused, MessageServed
+from quorate.model.services.service_traffic import ReadWithdrawn
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.loop_turn import Turn
 from quorate.node.node import Node

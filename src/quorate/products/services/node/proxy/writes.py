@@ -11,13 +11,13 @@ from quorate.crypto.digests import value_digest
 from quorate.hosting.chunked_bodies import put_body
 from quorate.hosting.head_chain import is_agreed, is_leaf, message_id
 from quorate.hosting.merkle_dag import HeldPieces
-from quorate.model.codec import Value
 from quorate.model.protocols import RULES
-from quorate.model.service import ServiceRecord
-from quorate.model.service_replication import MessageRefused, MessageSent, MessageServed
-from quorate.model.service_slot import ServiceMessage
+from quorate.model.serialization.codec import Value
+from quorate.model.services.service import ServiceRecord
+from quorate.model.services.service_replication import MessageRefused, MessageSent, MessageServed
+from quorate.model.services.service_slot import ServiceMessage
+from quorate.model.services.web import WebReply, sentence
 from quorate.model.units import NodeId
-from quorate.model.web import WebReply, sentence
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served

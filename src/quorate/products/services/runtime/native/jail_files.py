@@ -9,7 +9,7 @@ from collections.abc import Collection
 
 from quorate.execute.sandbox import scratch
 from quorate.hosting.merkle_dag import ITEM_BYTES, HeldPieces, Pieces, put_folder
-from quorate.model.service_slot import SENT_BYTES_MAX, SENT_MAX
+from quorate.model.services.service_slot import SENT_BYTES_MAX, SENT_MAX
 from quorate.model.units import Digest
 from quorate.products.services.runtime.native.folder_watches import FileRecord, FolderRecord, FolderWatches
 from quorate.products.services.runtime.native.live_folder import CODE_MODE, LiveFolder, write_at

@@ -24,8 +24,8 @@ from quorate.hosting.merkle_dag import (
     list_children,
     read_file,
 )
+from quorate.model.runs.workspace import PATH_DEPTH_MAX
 from quorate.model.units import Digest
-from quorate.model.workspace import PATH_DEPTH_MAX
 from quorate.products.services.runtime.native.folder_watches import (
     CLOSED,
     MODIFIED,

@@ -22,12 +22,12 @@ from quorate.execute.packages.cache import in_thread
 from quorate.execute.packages.file_store import PackageSource, entry_name
 from quorate.execute.sandbox.command import JailCommand
 from quorate.hosting.merkle_dag import ITEM_BYTES, Branch, Pieces, build_item_branch, read_file, read_listing
-from quorate.model.codec import decode, encode
-from quorate.model.environment_lock import EnvironmentLock
-from quorate.model.service_release import LOCK_PATH, OWN_WHEELS_FOLDER, Release
-from quorate.model.service_slot import MESSAGE_LOG_BYTES_MAX
+from quorate.model.locks.environment_lock import EnvironmentLock
+from quorate.model.locks.wheel_lock import Wheel
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.services.service_release import LOCK_PATH, OWN_WHEELS_FOLDER, Release
+from quorate.model.services.service_slot import MESSAGE_LOG_BYTES_MAX
 from quorate.model.units import MIB, Digest
-from quorate.model.wheel_lock import Wheel
 from quorate.products.services.runtime.native.jail_files import PROJECT
 
 SHIPPED_BYTES_MAX = 1024 * MIB

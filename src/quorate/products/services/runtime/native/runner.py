@@ -26,12 +26,12 @@ from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.hosting.chunked_bodies import read_body
 from quorate.hosting.merkle_dag import Pieces
-from quorate.model.environment_lock import EnvironmentLock
+from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.program import NATIVE
-from quorate.model.service_release import Release
-from quorate.model.service_slot import MESSAGE_LOG_BYTES_MAX
+from quorate.model.services.service_release import Release
+from quorate.model.services.service_slot import MESSAGE_LOG_BYTES_MAX
+from quorate.model.services.web import HEADERS_BYTES_MAX, sentence
 from quorate.model.units import MIB
-from quorate.model.web import HEADERS_BYTES_MAX, sentence
 from quorate.products.services.runtime import cgi
 from quorate.products.services.runtime.messages import release_fault
 from quorate.products.services.runtime.native import releases

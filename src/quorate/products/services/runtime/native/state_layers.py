@@ -21,9 +21,9 @@ from quorate.hosting.merkle_dag import (
     put_listing,
     read_chunk,
 )
-from quorate.model.service_release import FolderItem
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, PATH_DEPTH_MAX
+from quorate.model.services.service_release import FolderItem
 from quorate.model.units import Digest
-from quorate.model.workspace import FILES_MAX, PACKAGES, PATH_DEPTH_MAX
 from quorate.products.services.runtime.native.folder_watches import TOUCHED, FileRecord, FolderRecord, RefusedEntry
 
 REMOVED = ".quorate-removed"

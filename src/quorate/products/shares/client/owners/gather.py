@@ -19,13 +19,13 @@ from quorate.client.client import Client
 from quorate.client.draft import Draft
 from quorate.client.results.result import Result
 from quorate.errors import BadProposal, OwnerRange, OwnersMissing, OwnerWithdrew, QuorateError, SessionFailed
-from quorate.model.codec import decode, encode
 from quorate.model.job import PARTS
-from quorate.model.mpc_owners import OWNERS_MEDIA, Gathering, OwnerKeys
 from quorate.model.proposal_files import JobFile, JoinedFile
+from quorate.model.responses.views import Quote
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_owners import OWNERS_MEDIA, Gathering, OwnerKeys
 from quorate.model.submission import Draws, JobIds, Wraps
 from quorate.model.units import JobId
-from quorate.model.views import Quote
 from quorate.privacy.tier import PlanInputs
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.owners.inputs import opened

@@ -22,10 +22,10 @@ from quorate.client.keys.keyring import Keyring, owner_folder
 from quorate.client.policies import require_members, rulebook_in
 from quorate.crypto.digests import KEY_BYTES, blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
-from quorate.model.codec import decode, encode
 from quorate.model.job import Job
-from quorate.model.mpc_owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent, has_owners
 from quorate.model.proposal_files import JobFile, JoinedFile, LastWord, LastWordFile
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_owners import CONSENT_DOMAIN, Consent, Gathering, SignedConsent, has_owners
 from quorate.model.units import Digest, JobId
 from quorate.mpc.dealer import deal_own
 from quorate.privacy.tiers import tier_named, tier_of

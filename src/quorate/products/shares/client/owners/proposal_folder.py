@@ -20,11 +20,11 @@ from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadCommitment, BadProposal, BadSignature, InvalidField, QuorateError, UnreadableFile
 from quorate.files.replacement import open_replacement
-from quorate.model.codec import Value, decode, encode
-from quorate.model.identity import KeyBundle
 from quorate.model.job import PARTS
-from quorate.model.mpc_owners import OwnersProposal
 from quorate.model.proposal_files import JoinedFile, LastWord, LastWordFile, ProposalFile
+from quorate.model.serialization.codec import Value, decode, encode
+from quorate.model.shares.mpc_owners import OwnersProposal
+from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest, NodeId
 from quorate.privacy.tiers.shares.owners import OwnedInputs
 

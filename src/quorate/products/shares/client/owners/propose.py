@@ -22,15 +22,15 @@ from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, value_digest
 from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
 from quorate.files.local_paths import require_local
-from quorate.model.codec import encode
 from quorate.model.demands import operators_named
-from quorate.model.grant import DID, account_of
 from quorate.model.job import PARTS
-from quorate.model.mpc_owners import OWNERS_MAX, DataOwner, OwnersProposal
-from quorate.model.mpc_plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
+from quorate.model.job_parts.mpc_plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
 from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
+from quorate.model.responses.views import Quote
+from quorate.model.serialization.codec import encode
+from quorate.model.shares.mpc_owners import OWNERS_MAX, DataOwner, OwnersProposal
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
-from quorate.model.views import Quote
+from quorate.model.users.grant import DID, account_of
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.several_owners import owned_plan, require_closed, sum_plan
 from quorate.products.shares.client.drafts import plan_draft

@@ -7,7 +7,7 @@ from decimal import Decimal
 from fractions import Fraction
 
 from quorate.errors import BadProposal, OwnerRange, RevealingPlan
-from quorate.model.grant import did_of
+from quorate.model.users.grant import did_of
 from quorate.products.shares.client.owners.inputs import ASK
 from quorate.products.shares.client.owners.join import Joiner
 

@@ -18,8 +18,8 @@ from quorate.client.keys.keyring import KeptPlaces, KeptPlan, Keyring
 from quorate.client.results.result import FetchBlob, Result
 from quorate.errors import CohortTooLarge, SessionFailed, VerifyTimeout
 from quorate.model.demands import OPERATORS_MAX
-from quorate.model.mpc_owners import plan_in
 from quorate.model.outcome import Outcome
+from quorate.model.shares.mpc_owners import plan_in
 from quorate.model.units import JobId
 from quorate.privacy.tier import JobKeys, SealedJob
 from quorate.products.shares.client.sessions.results import OwnSessions

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from functools import partial
 from itertools import permutations
 
-from quorate.model.codec import decode
-from quorate.model.mpc_plan import Plan
-from quorate.model.mpc_session import PLACES
+from quorate.model.job_parts.mpc_plan import Plan
+from quorate.model.serialization.codec import decode
+from quorate.model.shares.mpc_session import PLACES
 from quorate.model.units import NodeId
 from quorate.mpc.blame import Blame, HonestRun, blame
 from quorate.mpc.frames import Trio, mark_of

@@ -23,12 +23,12 @@ from quorate.client.results.result import FetchBlob, Result
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.errors import BadCommitment, InvalidField, OwnerRange, PeerError, SessionFailed, UnknownBlob
 from quorate.model.claim import ClaimBody
-from quorate.model.codec import decode
-from quorate.model.mpc_owners import has_owners
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.outcome import Outcome
-from quorate.model.output import Log, Output
-from quorate.model.trap import RunStatus
+from quorate.model.runs.output import Log, Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.serialization.codec import decode
+from quorate.model.shares.mpc_owners import has_owners
 from quorate.model.units import Digest, JobId, MicroCredits
 from quorate.privacy.tier import JobKeys, OutputPart
 from quorate.privacy.tiers import tier_of_keys

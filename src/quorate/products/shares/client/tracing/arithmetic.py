@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 
 from quorate.errors import CouldOverflow
-from quorate.model.mpc_plan import PlanOperation
+from quorate.model.job_parts.mpc_plan import PlanOperation
 from quorate.products.shares.client.sessions.postprocessing import EXACT_ELEMENTS_MAX, fraction_of
 from quorate.products.shares.client.tracing.leak_check import UNMARKED_MAX
 from quorate.products.shares.client.tracing.public_numbers import scaled_of

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 
 from quorate.errors import BadPlan, NotOnShares
-from quorate.model.mpc_plan import VALUE_ELEMENTS_MAX
+from quorate.model.job_parts.mpc_plan import VALUE_ELEMENTS_MAX
 from quorate.products.shares.client.sessions.postprocessing import fraction_of
 from quorate.products.shares.client.tracing.arithmetic import coarse
 from quorate.products.shares.client.tracing.axes import broadcast_to, gathered, getitem, reduced_shape, reshape

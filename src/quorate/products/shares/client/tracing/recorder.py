@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 
 from quorate.errors import BadPlan
-from quorate.model import mpc_plan as plans
-from quorate.model.mpc_plan import Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
+from quorate.model.job_parts import mpc_plan as plans
+from quorate.model.job_parts.mpc_plan import Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
 from quorate.mpc.plans.arrays import constant_of, moved
 from quorate.mpc.plans.checker import GateList
 from quorate.mpc.plans.circuit import MOVES, Gate

@@ -15,8 +15,8 @@ import numpy as np
 from quorate.client.user_warnings import print_warning
 from quorate.errors import BadPlan, BadTable, CouldOverflow, MalformedBytes, NotOnShares, SecretInPython, WrongArguments
 from quorate.guest.values import NoPlainValue
-from quorate.model.codec import encode
-from quorate.model.mpc_plan import Plan
+from quorate.model.job_parts.mpc_plan import Plan
+from quorate.model.serialization.codec import encode
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
 from quorate.products.shares.client.tracing.arithmetic import bits_for
 from quorate.products.shares.client.tracing.leak_check import UNMARKED_MAX, marked

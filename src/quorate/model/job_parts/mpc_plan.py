@@ -1,0 +1,65 @@
+"""Plan: the program of a shares job. It is plain data, so no code of the user runs on a provider.
+
+A plan computes on arrays of integers. Its values are numbered: first the inputs, then the constants, then one for each
+step. A step refers only to values before it. `mpc/plans/checker.py` says whether a plan is valid.
+"""
+
+from typing import Annotated, ClassVar, Literal, TypeAlias, get_args
+
+import msgspec
+
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.units import AMOUNT_MAX, MIB, Count
+
+STEPS_MAX = 4096
+INPUTS_MAX = 1024
+OUTPUTS_MAX = 1024
+OPERANDS_MAX = 1024
+AXES_MAX = 8
+VALUE_ELEMENTS_MAX = 1 << 24
+PLAN_BYTES_MAX = 12 * MIB
+
+PlanOperation: TypeAlias = Literal[
+    "add", "subtract", "negate", "multiply", "matmul", "dot", "sum", "cumsum", "shift",
+    "less", "equal", "select", "maximum", "minimum", "absolute",
+    "reshape", "transpose", "broadcast", "slice", "take", "concatenate", "windows",
+]  # fmt: skip
+"""docs/adr/secret-shares.md defines each."""
+OPERATIONS: tuple[PlanOperation, ...] = get_args(PlanOperation)
+
+_Integer: TypeAlias = Annotated[int, msgspec.Meta(ge=-AMOUNT_MAX - 1, le=AMOUNT_MAX)]
+_Shape: TypeAlias = Annotated[tuple[Count, ...], msgspec.Meta(max_length=AXES_MAX)]
+
+
+class PlanInput(Part, frozen=True):
+    """A secret array. Every element lies between `low` and `high`, both included. Operators see shape and range."""
+
+    shape: _Shape
+    low: _Integer
+    high: _Integer
+
+
+class PlanConstant(Part, frozen=True):
+    """A public array. `data` has its elements row by row, each as 8 bytes, signed, little-endian."""
+
+    shape: _Shape
+    data: Annotated[bytes, msgspec.Meta(max_length=PLAN_BYTES_MAX)]
+
+
+class PlanStep(Part, frozen=True):
+    """One operation. `operands` are numbers of earlier values. `attributes` are public: an axis, a shape, a count."""
+
+    operation: PlanOperation
+    operands: Annotated[tuple[Count, ...], msgspec.Meta(max_length=OPERANDS_MAX)]
+    attributes: Annotated[tuple[_Integer, ...], msgspec.Meta(max_length=AXES_MAX)]
+
+
+class Plan(Value, frozen=True, tag="plan"):
+    """What three operators compute on shares. `outputs` are the numbers of the values that the client gets."""
+
+    size_max: ClassVar[int] = PLAN_BYTES_MAX
+
+    inputs: Annotated[tuple[PlanInput, ...], msgspec.Meta(max_length=INPUTS_MAX)]
+    constants: Annotated[tuple[PlanConstant, ...], msgspec.Meta(max_length=STEPS_MAX)]
+    steps: Annotated[tuple[PlanStep, ...], msgspec.Meta(max_length=STEPS_MAX)]
+    outputs: Annotated[tuple[Count, ...], msgspec.Meta(max_length=OUTPUTS_MAX)]

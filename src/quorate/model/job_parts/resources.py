@@ -1,0 +1,75 @@
+"""The resources that a job asks for, beside the limits of its run.
+
+The machine must have them, and the job gets no more (docs/adr/market.md). Nothing is reserved.
+"""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import msgspec
+
+from quorate.errors import ContradictoryOptions, InvalidField
+from quorate.model.serialization.codec import Part
+from quorate.model.units import AMOUNT_MAX, KIB, Count
+
+CPU_CORES_MAX = 4096
+GPU_UNITS_MAX = 4096
+
+
+class Resources(Part, frozen=True):
+    """What the machine must have, and the most that the job gets: cores, bytes of storage, bandwidth in bytes per
+    second, and whole GPUs. Zero means that the job does not ask for it. Every job needs a core."""
+
+    cpu_cores: Annotated[int, msgspec.Meta(ge=1, le=CPU_CORES_MAX)]
+    storage_bytes: Count
+    bandwidth_bytes_per_s: Count
+    gpu_units: Annotated[int, msgspec.Meta(ge=0, le=GPU_UNITS_MAX)]
+
+    def __post_init__(self) -> None:
+        """Each amount is within the bounds of its field."""
+        for name, (least, most) in RANGES.items():
+            if not least <= getattr(self, name) <= most:
+                raise InvalidField(
+                    f"the requested amount {getattr(self, name)} is out of range for this resource of a job",
+                    field=name,
+                    limit=f"{least} to {most}",
+                    fix="choose a number in this range",
+                )
+
+
+RANGES = {
+    "cpu_cores": (1, CPU_CORES_MAX),
+    "storage_bytes": (0, AMOUNT_MAX),
+    "bandwidth_bytes_per_s": (0, AMOUNT_MAX),
+    "gpu_units": (0, GPU_UNITS_MAX),
+}
+PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_units=0)
+"""The resources of a job that asks for nothing."""
+
+
+def require_time_to_travel(resources: Resources, size_bytes: int, transfer_ms: int) -> None:
+    """Raises ContradictoryOptions if the job's bandwidth cannot bring `size_bytes` to a member in time."""
+    asked_per_s, least = resources.bandwidth_bytes_per_s, -(-1000 * size_bytes // transfer_ms)
+    if 0 < asked_per_s < least:
+        raise ContradictoryOptions(
+            f"{asked_per_s:,} bytes a second is too slow to transfer {size_bytes:,} bytes in {transfer_ms / 1000:g} s",
+            field="bandwidth_bytes_per_s",
+            limit=f"at least {least:,}",
+            fix=f"pass --bandwidth-kib {-(-least // KIB)}, or increase --transfer-seconds",
+        )
+
+
+def asked(amounts: Mapping[str, int | None]) -> Resources:
+    """The resources for the signed job. None means that the job does not ask for a resource. Zero is an error here,
+    because a user who does not want a resource leaves it out. Raises InvalidField with the name of the wrong amount."""
+    given = {name: amount for name, amount in amounts.items() if amount is not None}
+    for name, amount in given.items():
+        most = RANGES[name][1]
+        if type(amount) is not int or not 1 <= amount <= most:
+            raise InvalidField(
+                f"{repr(amount)[:40]} is not an integer in the allowed range",
+                field=name,
+                limit=f"1 to {most}",
+                fix="pass an integer, or omit the option",
+            )
+    return msgspec.structs.replace(PLAIN, **given)

@@ -1,0 +1,1 @@
+"""The runtime and the locked packages that a job names."""

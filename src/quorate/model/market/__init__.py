@@ -1,0 +1,1 @@
+"""The messages with which buyers find providers, request offers and reserve capacity."""

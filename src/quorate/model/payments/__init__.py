@@ -1,0 +1,1 @@
+"""Accounts, and the ways to pay apart from an escrow: channels, tickets and notes."""

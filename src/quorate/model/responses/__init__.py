@@ -1,0 +1,1 @@
+"""The unsigned responses of the API, which travel only as JSON."""

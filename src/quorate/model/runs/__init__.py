@@ -1,0 +1,1 @@
+"""What a program is given, and what it reports and returns."""

@@ -1,0 +1,72 @@
+"""Files that are too large to be part of a job's input or result, in the second native edition.
+
+A large input is a file of a data set, or a `LocalFile` if the job runs on its owner's machine. A large result is named
+by its digest in a `LargeFiles` list. That list is an ordinary file of the result, so the vote, the receipt and a bundle
+all cover it (docs/adr/jobs.md).
+"""
+
+from collections.abc import Mapping
+from typing import Annotated, NamedTuple
+
+import msgspec
+
+from quorate.model.job_parts.dataset import DataBytes
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, FilePath, require_paths
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.units import MIB, Bytes32
+
+LARGE_RESULTS_FILE = PACKAGES + "large-results"
+"""The path of the encoded `LargeFiles` among the files of a result. Only the jail's supervisor can create it."""
+INLINE_TOTAL_BYTES_MAX = 64 * MIB
+"""Files that fit into this size together are never large, so such jobs keep the form that all releases read."""
+INLINE_REST_BYTES_MAX = 4 * MIB
+"""If some files are large, the others take at most this size together, because each party copies them in memory."""
+
+
+class LocalFile(NamedTuple):
+    """A large input on the user's machine. `path` is its place in the job, and `source` its absolute path. Size and
+    modification time are those at drafting, so that a later change can be detected."""
+
+    path: str
+    source: str
+    size_bytes: int
+    modified_ns: int
+
+
+class LargeFile(Part, frozen=True):
+    """A file of a result that is stored and transferred apart from it."""
+
+    path: FilePath
+    size_bytes: DataBytes
+    sha256: Bytes32
+
+
+class LargeFiles(Value, frozen=True, tag="large_files"):
+    """The large files of one result."""
+
+    size_max = 24 * MIB
+
+    files: Annotated[tuple[LargeFile, ...], msgspec.Meta(min_length=1, max_length=FILES_MAX)]
+
+    def __post_init__(self) -> None:
+        """The paths are relative, sorted and different."""
+        require_paths([file.path for file in self.files])
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(file.size_bytes for file in self.files)
+
+
+def select_large_paths(sizes: Mapping[str, int], room_bytes: int = INLINE_TOTAL_BYTES_MAX) -> list[str]:
+    """Return the sorted paths of the files that are large, which is none if all fit into `room_bytes` with their paths.
+    The largest files are taken first. Members vote on the result of this rule, so it belongs to the edition."""
+    rest_bytes = sum(sizes.values())
+    if rest_bytes + sum(len(path.encode()) for path in sizes) <= room_bytes:
+        return []
+    large = []
+    for path in sorted(sizes, key=lambda path: (-sizes[path], path)):
+        large.append(path)
+        rest_bytes -= sizes[path]
+        if rest_bytes <= INLINE_REST_BYTES_MAX:
+            break
+    return sorted(large)

@@ -1,0 +1,70 @@
+"""The output and log of a guest. Their bytes are tagged, sealed and voted on, so honest executors must produce the same
+bytes. Also the packed forms for arrays, which join the inputs, outcomes or logs of all elements in order."""
+
+from typing import Annotated
+
+import msgspec
+
+from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
+from quorate.model.runs.workspace import RunFiles
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.units import MIB, Word
+
+ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
+"""The exit code of a guest: any 32 bits, read as a signed or unsigned number."""
+
+
+class Output(Value, frozen=True, tag="output"):
+    """How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are those
+    that are new or changed in its working folder, sorted by path."""
+
+    size_max = 66 * MIB
+
+    status: Word
+    exit_code: ExitCode
+    stdout: bytes
+    files: RunFiles
+
+
+class Log(Value, frozen=True, tag="log"):
+    """What the guest wrote to standard error, up to the log limit."""
+
+    size_max = 2 * MIB
+
+    stderr: bytes
+
+
+Each = msgspec.Meta(max_length=ELEMENTS_MAX)
+
+
+class ArrayInput(Value, frozen=True, tag="array_input"):
+    """The inputs of an array. They are committed to and sealed as a whole."""
+
+    size_max = INPUT_BYTES_MAX
+
+    items: Annotated[tuple[bytes, ...], Each]
+
+
+class ElementOutcome(Part, frozen=True):
+    """How one element ended, what it wrote to standard output (or returned), and its new or changed files."""
+
+    status: Word
+    exit_code: ExitCode
+    output: bytes
+    files: RunFiles
+
+
+class ArrayOutcome(Value, frozen=True, tag="array_outcome"):
+    """The outcomes of all elements. An array that failed as a whole has an `Output` instead."""
+
+    size_max = 65 * MIB
+
+    outcomes: Annotated[tuple[ElementOutcome, ...], Each]
+
+
+class ArrayLog(Value, frozen=True, tag="array_log"):
+    """What each element wrote to standard error, up to its share of the log limit."""
+
+    size_max = 5 * MIB
+
+    logs: Annotated[tuple[bytes, ...], Each]

@@ -1,0 +1,54 @@
+"""StepArray: the seeds or the input files for each of which the first step of a job runs once."""
+
+import posixpath
+from typing import Annotated
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.runs.workspace import PACKAGES, path_fault
+
+ARRAY_FILE = PACKAGES + "elements.json"
+"""A job with separate steps may have this file. It is JSON, so that the readers of a bundle can look at it."""
+ELEMENTS_FOLDER = "elements"
+ELEMENTS_MAX = 1000
+"""Slurm's default allows no larger array."""
+SEED_MAX = 2**53
+PLACEHOLDER = "{}"
+
+
+class StepArray(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """It has either `seeds` or `inputs`. Raises InvalidField."""
+
+    seeds: tuple[Annotated[int, msgspec.Meta(ge=0, le=SEED_MAX)], ...] = ()
+    inputs: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        field = "seeds" if self.seeds else "each"
+        if bool(self.seeds) == bool(self.inputs) or len(self.seeds or self.inputs) > ELEMENTS_MAX:
+            said = "an array has either seeds or input files"
+            raise InvalidField(said, field=field, limit=f"1 to {ELEMENTS_MAX:,}", fix="let each element do more")
+        seen = set()
+        for value, folder in zip(self.values, self.folders, strict=True):
+            if folder in seen or path_fault(folder) or "\0" in value:
+                said = f"{value[:80]!r} cannot have a directory of its own in {ELEMENTS_FOLDER}/"
+                raise InvalidField(said, field=field, fix="name each seed once, and give each file its own name")
+            seen.add(folder)
+
+    @property
+    def values(self) -> tuple[str, ...]:
+        """What stands for PLACEHOLDER in the arguments of each element."""
+        return self.inputs or tuple(map(str, self.seeds))
+
+    @property
+    def folders(self) -> tuple[str, ...]:
+        """The folder that gets the results of each element."""
+        return tuple(f"{ELEMENTS_FOLDER}/{posixpath.splitext(posixpath.basename(one))[0]}" for one in self.values)
+
+
+def decode_array(content: bytes) -> StepArray:
+    """Raises InvalidField."""
+    try:
+        return msgspec.json.decode(content, type=StepArray)
+    except (msgspec.MsgspecError, UnicodeError):
+        raise InvalidField("the list of the job's elements is not valid", field=ARRAY_FILE) from None

@@ -1,0 +1,152 @@
+"""The workspace of a program: its files, environment, arguments and standard input.
+
+All of this is the job's input, so a private job seals it. Errors of this file name paths: a provider must not pass
+their text on.
+"""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Annotated, TypeAlias
+
+import msgspec
+
+from quorate.errors import InvalidField
+from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
+from quorate.model.job_parts.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataSet
+from quorate.model.serialization.codec import Part, Value
+
+RUN_INPUT = "application/vnd.quorate.run-input+cbor"
+"""The media type of an input that is a `RunInput`."""
+FILES_MAX = 20_000
+PATH_BYTES_MAX = 1024
+NAME_BYTES_MAX = 255
+PATH_DEPTH_MAX = 32
+RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
+"""Names in the working folder that belong to the provider or to a runtime."""
+PACKAGES = ".packages/"
+"""The folder of the packages that travel with a script. Runtimes look for imports there."""
+RESUME_FILE = ".resume"
+"""The name under which `/resume` travels: in the result of a stopped run, and among the files of the next one."""
+TEXTS_MAX = 1024
+TEXT_MAX = 32_768
+
+FilePath: TypeAlias = Annotated[str, msgspec.Meta(max_length=PATH_BYTES_MAX)]
+Texts: TypeAlias = Annotated[
+    tuple[Annotated[str, msgspec.Meta(max_length=TEXT_MAX)], ...], msgspec.Meta(max_length=TEXTS_MAX)
+]
+
+
+class RunFile(Part, frozen=True):
+    """A file in the working folder of a program. `path` is relative, with `/` between its names."""
+
+    path: FilePath
+    content: bytes
+
+
+RunFiles: TypeAlias = Annotated[tuple[RunFile, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+
+def files_bytes(files: Sequence[RunFile]) -> int:
+    """How much the files count towards a limit: their paths and their contents."""
+    return sum(len(file.path.encode()) + len(file.content) for file in files)
+
+
+def path_fault(path: str) -> str:
+    """Why `path` cannot name a file in the working folder. Empty if it can."""
+    try:
+        encoded = path.encode()
+    except UnicodeEncodeError:
+        return "is not UTF-8"
+    names = encoded.split(b"/")
+    if path.startswith("/"):
+        return "is absolute"
+    if "\0" in path or b"" in names or b"." in names or b".." in names:
+        return "has an empty name, `.`, `..` or a NUL byte"
+    if len(encoded) > NAME_BYTES_MAX and (len(encoded) > PATH_BYTES_MAX or max(map(len, names)) > NAME_BYTES_MAX):
+        return f"is longer than {PATH_BYTES_MAX} bytes, or has a name longer than {NAME_BYTES_MAX}"
+    if len(names) > PATH_DEPTH_MAX:
+        return f"lies more than {PATH_DEPTH_MAX} folders deep"
+    if names[0].decode() in RESERVED_NAMES:
+        return f"would cover /{names[0].decode()}, which belongs to the runtime"
+    return ""
+
+
+def require_paths(paths: Sequence[str], field: str = "files") -> None:
+    """Raises InvalidField unless the paths are valid, sorted and different, and none is the folder of another."""
+    for path in paths:
+        if fault := path_fault(path):
+            raise InvalidField(f"the path {path[:80]!r} {fault}", field=field, fix="rename the file")
+    for before, after in pairwise(paths):
+        if before >= after:
+            raise InvalidField(
+                f"the path {after[:80]!r} is repeated or out of order in the list of the job's files",
+                field=field,
+                fix="list each once, sorted",
+            )
+    for before, after in pairwise(sorted(path + "/" for path in paths)):
+        if after.startswith(before):
+            raise InvalidField(
+                f"{before[:-1][:80]!r} is a file and a directory among the job's files",
+                field=field,
+                fix="rename one of them",
+            )
+
+
+class Workspace(Part, frozen=True):
+    """What all runs of a job share. `name` is the program's first argument; for a runtime it is the path of the script.
+    `environment` has entries of the form NAME=value. The files of `data` lie beside `files`, and cannot be changed."""
+
+    name: FilePath
+    environment: Texts
+    files: RunFiles
+    data: Annotated[tuple[DataSet, ...], msgspec.Meta(max_length=JOB_SETS_MAX)]
+
+    def __post_init__(self) -> None:
+        """The paths of `files` are relative, sorted and different. Each entry of `environment` has a name and `=`. No
+        text has a NUL byte. The data sets have at most 20,000 files together, each with a path of its own."""
+        require_paths([file.path for file in self.files])
+        if self.data:
+            _require_data(self)
+        if "\0" in self.name:
+            raise InvalidField("the program's name contains a NUL byte", field="name")
+        for entry in self.environment:
+            if entry.find("=") < 1 or "\0" in entry:
+                raise InvalidField(
+                    f"{entry[:40]!r} is not a valid environment variable",
+                    field="environment",
+                    limit="NAME=value, without NUL bytes",
+                )
+
+
+def _require_data(workspace: Workspace) -> None:
+    paths = [file.path for data in workspace.data for file in data.files]
+    for count, most, what in ((len(workspace.data), JOB_SETS_MAX, "data sets"), (len(paths), DATA_FILES_MAX, "files")):
+        if count > most:
+            raise InvalidField(
+                f"the job reads {count} {what}, which is too many",
+                field="data",
+                limit=f"{most} in one job",
+                fix="use fewer data sets",
+            )
+    paths = sorted(paths + [file.path for file in workspace.files])
+    for before, after in pairwise(paths):
+        if before == after:
+            raise InvalidField(
+                f"the path {after[:80]!r} is given twice among the job's files and data sets",
+                field="data",
+                fix="omit the file or the data set",
+            )
+    require_paths(paths, "data")
+
+
+NO_WORKSPACE = Workspace(name="", environment=(), files=(), data=())
+
+
+class RunInput(Value, frozen=True, tag="run_input"):
+    """The input of a job with files or private arguments. `inputs` has the standard input of each element."""
+
+    size_max = INPUT_BYTES_MAX
+
+    workspace: Workspace
+    arguments: Texts
+    inputs: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=ELEMENTS_MAX)]

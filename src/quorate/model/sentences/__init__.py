@@ -1,0 +1,1 @@
+"""The sentences that receipts, verdicts and logs carry."""

@@ -1,0 +1,157 @@
+"""How the fields of a type lie in its one byte form: the heads of CBOR (RFC 8949, section 3), the order of entries, and
+which types a field may have. Writing (`model/serialization/encoding.py`) and reading (`model/serialization/decoding.py`) share it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import cache
+from struct import Struct
+from typing import Any, NamedTuple, get_type_hints
+
+import msgspec
+from msgspec import inspect
+
+from quorate.model.protocols import Since
+
+UNSIGNED, NEGATIVE, BYTES, TEXT, ARRAY, MAP = 0x00, 0x20, 0x40, 0x60, 0x80, 0xA0
+FALSE, TRUE, NULL = b"\xf4", b"\xf5", b"\xf6"
+WORD_BYTES_MAX = 23
+"""Longest word of a field that holds one of several: its head is one byte."""
+_pack_1, pack_2, pack_4, _pack_8 = (Struct(form).pack for form in (">BB", ">BH", ">BI", ">BQ"))
+
+
+def head(major: int, size: int) -> bytes:
+    """The shortest head of a major type (RFC 8949, section 3)."""
+    if size < 24:
+        return bytes((major | size,))
+    if size < 1 << 8:
+        return _pack_1(major | 24, size)
+    if size < 1 << 16:
+        return pack_2(major | 25, size)
+    if size < 1 << 32:
+        return pack_4(major | 26, size)
+    if size < 1 << 64:
+        return _pack_8(major | 27, size)
+    raise OverflowError(f"{size} does not fit into 64 bits")
+
+
+def write_text(value: str) -> bytes:
+    data = value.encode()
+    return head(TEXT, len(data)) + data
+
+
+def exact_size(info: inspect.Type) -> int | None:
+    """The only length that bytes of this type have, if there is only one."""
+    if isinstance(info, inspect.BytesType) and info.min_length == info.max_length:
+        return info.min_length
+    return None
+
+
+def bounds_of(info: inspect.IntType) -> tuple[int, int]:
+    """The least and the most of an integer. Without a bound, it has 64 bits with a sign."""
+    least = info.ge if info.gt is None else info.gt + 1
+    most = info.le if info.lt is None else info.lt - 1
+    return -(2**63) if least is None else least, 2**63 - 1 if most is None else most
+
+
+def optional_part(info: inspect.UnionType) -> inspect.Type:
+    """What an optional field holds when it is not None. Values have no other unions."""
+    parts = [part for part in info.types if not isinstance(part, inspect.NoneType)]
+    if len(parts) != 1 or len(info.types) != 2:
+        raise TypeError("values have no unions but with None")
+    return parts[0]
+
+
+def words_of(info: inspect.Type) -> list[str]:
+    """The words that a field of one of several words may hold."""
+    words: list[Any] = []
+    if isinstance(info, inspect.EnumType):
+        words = list(info.cls)
+    elif isinstance(info, inspect.LiteralType):
+        words = list(info.values)
+    if not words or not all(isinstance(word, str) and len(word.encode()) <= WORD_BYTES_MAX for word in words):
+        raise TypeError(f"values have no fields of type {info}")
+    return words
+
+
+class MapEntry(NamedTuple):
+    """One entry of a map: the bytes of its key, with the whole entry if that is constant, and else its field."""
+
+    constant: bytes
+    field: inspect.Field | None
+
+    @property
+    def is_later(self) -> bool:
+        """Whether the entry is left out while its field has the default."""
+        return self.field is not None and not self.field.required
+
+
+_DEFERRED: list[Callable[[], object]] = []
+
+
+def defer(scope: dict[str, Any], name: str, make: Callable[[], Callable[..., Any]]) -> str:
+    """Puts the function that `make` returns into the `scope` of generated code, but makes it only at its first call.
+    Generating code is slow, and a short command never meets most optional parts of a type. Returns `name`."""
+
+    def made() -> Callable[..., Any]:
+        function = scope[name] = make()
+        return function
+
+    scope[name] = lambda *arguments: made()(*arguments)
+    _DEFERRED.append(made)
+    return name
+
+
+def make_deferred() -> None:
+    while _DEFERRED:
+        _DEFERRED.pop()()
+
+
+_DESCRIBED: dict[type, inspect.StructType] = {}
+
+
+def described(kind: type[msgspec.Struct]) -> inspect.StructType:
+    if kind not in _DESCRIBED:
+        _remember(inspect.type_info(kind))
+    return _DESCRIBED[kind]
+
+
+def _remember(info: inspect.Type) -> None:
+    """Describing a type describes all its parts. That is slow, so they are kept too."""
+    parts: tuple[inspect.Type, ...] = ()
+    if isinstance(info, inspect.StructType) and info.cls not in _DESCRIBED:
+        _DESCRIBED[info.cls], parts = info, tuple(field.type for field in info.fields)
+    elif isinstance(info, inspect.UnionType):
+        parts = info.types
+    elif isinstance(info, inspect.VarTupleType):
+        parts = (info.item_type,)
+    for part in parts:
+        _remember(part)
+
+
+@cache
+def later_fields(kind: type[msgspec.Struct]) -> Mapping[str, int]:
+    """The protocol that brought each field with a default. Raises TypeError if one is not a proper later field."""
+    found: dict[str, int] = {}
+    for field in described(kind).fields:
+        if field.required:
+            continue
+        hint = get_type_hints(kind, include_extras=True)[field.name]
+        marks = [mark for mark in getattr(hint, "__metadata__", ()) if isinstance(mark, Since)]
+        # msgspec knows a default by its identity, when it leaves it out of JSON and of rows.
+        is_one_object = field.default in (None, b"", "", ()) or field.default in range(256)
+        if not marks or not is_one_object:
+            raise TypeError(f"{kind.__name__}.{field.name} needs Since, and an empty or small default")
+        found[field.name] = marks[0].protocol
+    return found
+
+
+def entries_of(info: inspect.StructType, extra: dict[str, int]) -> list[MapEntry]:
+    """The entries of a struct in their order: its fields, its `type` tag if it has one, and `extra`. The order is that
+    of encoded keys, bytewise; for text keys that is length first."""
+    found = {key: MapEntry(write_text(key) + head(UNSIGNED, number), None) for key, number in extra.items()}
+    if info.tag is not None:
+        found[str(info.tag_field)] = MapEntry(write_text(str(info.tag_field)) + write_text(str(info.tag)), None)
+    found |= {field.name: MapEntry(write_text(field.name), field) for field in info.fields}
+    return [found[key] for key in sorted(found, key=lambda key: (len(key.encode()), key.encode()))]

@@ -1,0 +1,45 @@
+"""Finds the oldest protocol that can say a value."""
+
+from __future__ import annotations
+
+from functools import cache
+
+import msgspec
+from msgspec import inspect
+
+from quorate.model.protocols import OLDEST
+from quorate.model.serialization.cbor_layout import described, later_fields
+
+
+def protocol_of(item: object) -> int:
+    """Values that lie as bytes inside `item` do not count: they are judged when they are decoded."""
+    if isinstance(item, tuple):
+        return max(map(protocol_of, item), default=OLDEST)
+    if not isinstance(item, msgspec.Struct):
+        return OLDEST
+    needed: int = getattr(item, "first_protocol", OLDEST)
+    for name, default, since in _growing(type(item)):
+        if (content := getattr(item, name)) != default:
+            needed = max(needed, since, protocol_of(content))
+    return needed
+
+
+@cache
+def _growing(kind: type[msgspec.Struct]) -> tuple[tuple[str, object, int], ...]:
+    """Name, default and protocol of the fields that are later ones, or can hold some. Most types have none."""
+    later = later_fields(kind)
+    fields = (field for field in described(kind).fields if field.name in later or _can_grow(field.type))
+    return tuple((field.name, field.default, later.get(field.name, OLDEST)) for field in fields)
+
+
+def _can_grow(info: inspect.Type) -> bool:
+    match info:
+        case inspect.StructType():
+            return getattr(info.cls, "first_protocol", OLDEST) > OLDEST or bool(_growing(info.cls))
+        case inspect.VarTupleType():
+            return _can_grow(info.item_type)
+        case inspect.TupleType():
+            return any(map(_can_grow, info.item_types))
+        case inspect.UnionType():
+            return any(map(_can_grow, info.types))
+    return False

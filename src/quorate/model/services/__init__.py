@@ -1,0 +1,1 @@
+"""The values of hosted services, and the messages of their replicas."""

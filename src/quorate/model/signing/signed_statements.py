@@ -1,0 +1,117 @@
+"""Signed statements, as they are stored and forwarded: the signed body, and its place in a signed batch (protocol R8).
+
+A body keeps the bytes that were received, so that it can be verified without encoding it again. One stamp, which is a
+signed Merkle root, covers many bodies. So a `Signed` names its stamp by digest, and every message with a `Signed` also
+has to carry its stamp.
+"""
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Annotated, Literal, get_args, get_type_hints
+
+import msgspec
+
+from quorate.model.serialization.codec import Part, Value
+from quorate.model.signing.identity import KeyBundle
+from quorate.model.signing.signature import Salt, Stamp
+from quorate.model.units import LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, Node, Word
+
+Path = Annotated[tuple[Bytes32, ...], msgspec.Meta(max_length=40)]
+Body = Annotated[bytes, msgspec.Meta(max_length=4 * MIB)]
+
+
+class Signed(Value, frozen=True, tag="signed"):
+    """A signed body with its noun and signer, and its leaf under the stamp with digest `stamp`."""
+
+    noun: Word
+    body: Body
+    signer: Node
+    stamp: Hash
+    index: Count
+    salt: Salt
+    path: Path
+
+
+INLINE_BLOB_BYTES_MAX = 32 << 10
+"""A blob up to this size is sent along. Larger ones are fetched."""
+InlineBlob = Annotated[bytes, msgspec.Meta(max_length=INLINE_BLOB_BYTES_MAX)]
+
+
+class Leaf(Part, frozen=True):
+    """One signed body of an envelope. The envelope's own stamp covers it."""
+
+    noun: Word
+    body: Body
+    index: Count
+    salt: Salt
+    path: Path
+
+
+class Plain(Part, frozen=True):
+    """One unsigned body of an envelope. Only its receiver has to believe it, and the connection shows who sent it."""
+
+    noun: Word
+    body: Body
+
+
+class Envelope(Value, frozen=True, tag="envelope"):
+    """Everything that one node sends to another at once: plain statements, leaves with their stamp, and the stamps of
+    quoted evidence. Plain statements come first, because the others may refer to them."""
+
+    size_max = 16 * MIB
+    stamp: Stamp | None
+    plain: Annotated[tuple[Plain, ...], msgspec.Meta(max_length=4096)]
+    leaves: Annotated[tuple[Leaf, ...], msgspec.Meta(max_length=4096)]
+    stamps: Annotated[tuple[Stamp, ...], msgspec.Meta(max_length=4096)]
+    parcels: Annotated[tuple[InlineBlob, ...], msgspec.Meta(max_length=4096)]
+
+
+ServiceState = Literal["serving", "drained", "left", "recovering"]
+
+
+class Hello(Value, frozen=True, tag="hello"):
+    """Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
+    receiver can notice a wrong clock. `service` says whether it takes new work."""
+
+    bundle: KeyBundle
+    role: Word
+    now_ms: Count
+    service: ServiceState
+
+
+class Proven(Value, frozen=True, tag="proven"):
+    """A ledger event with a proof that it is in the log. The network decides how many ledger keys must have signed the
+    checkpoint."""
+
+    event: Body
+    index: Count
+    path: Path
+    checkpoints: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=LEDGER_KEYS_MAX)]
+
+
+def quoted(value: Value | Part) -> Iterator[Signed]:
+    """Every `Signed` inside `value`, at any depth, so that their stamps can be sent along."""
+    for name in _quoting(type(value)):
+        yield from _quoted_in(getattr(value, name))
+
+
+def _quoted_in(item: object) -> Iterator[Signed]:
+    if isinstance(item, Signed):
+        yield item
+    elif isinstance(item, (Value, Part)):
+        yield from quoted(item)
+    elif isinstance(item, tuple):
+        for entry in item:
+            yield from _quoted_in(entry)
+
+
+@cache
+def _quoting(kind: type[Value | Part]) -> tuple[str, ...]:
+    """The fields of a type that can have evidence. Most types have none and need no search."""
+    return tuple(name for name, hint in get_type_hints(kind).items() if _can_hold(hint))
+
+
+def _can_hold(hint: object) -> bool:
+    if isinstance(hint, type) and issubclass(hint, (Value, Part)):
+        return hint is Signed or bool(_quoting(hint))
+    return any(_can_hold(part) for part in get_args(hint))

@@ -1,0 +1,1 @@
+"""The messages with which people sign in, share jobs and recover their keys."""
