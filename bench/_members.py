@@ -17,8 +17,8 @@ from tests.support.node_ports import node_ports
 
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.model.serialization.codec import encode
-from quorate.node.membership import CHANGE
 from quorate.node.node import Node
+from quorate.node.peers.membership import CHANGE
 from quorate.ports import Row
 
 ROWS_A_SAVE = 100

@@ -23,7 +23,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, MissingDependency
 from quorate.model.job import Job as SignedJob
 from quorate.model.serialization.codec import decode
-from quorate.node.blob_fetcher import RANGE_BYTES
+from quorate.node.transfers.blob_fetcher import RANGE_BYTES
 from quorate.receipt.verify import check
 
 pytestmark = pytest.mark.slow

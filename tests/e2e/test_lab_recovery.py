@@ -30,7 +30,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.node.deployment.duplicate_check import identity_under
 from quorate.node.ledger_copies.format import SETTINGS, CopySettings
-from quorate.node.rows import unpack
+from quorate.node.loop.rows import unpack
 from quorate.receipt.verify import to_json
 
 pytestmark = [

@@ -17,7 +17,7 @@ from quorate import Draft, Job, Quorate, ResourceLimits
 from quorate.client.drafting.builder import Builder
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import MIB
-from quorate.node.blob_fetcher import RANGE_BYTES
+from quorate.node.transfers.blob_fetcher import RANGE_BYTES
 
 pytestmark = pytest.mark.slow
 

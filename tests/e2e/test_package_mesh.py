@@ -42,7 +42,7 @@ from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.locks.wheel_lock import Wheel, WheelLock
 from quorate.node.deployment.agents import stop_agents
 from quorate.node.deployment.configs import Switches
-from quorate.node.range_requests import PAUSE_S
+from quorate.node.transfers.range_requests import PAUSE_S
 from quorate.products.clauses.agent.rerun import rerun_export
 from quorate.products.clauses.audit.export_check import ExportPins, check_export
 from quorate.products.clauses.audit.links.context import CaseRecords, Story

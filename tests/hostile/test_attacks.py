@@ -42,7 +42,7 @@ from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.submission import Order
 from quorate.model.transaction import Expire
 from quorate.model.units import MIB, Digest, JobId, Millis
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.roles.provider.role import BRIEF_BYTES_MAX, WAITS_MS
 from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobHandler
 

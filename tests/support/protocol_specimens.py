@@ -24,7 +24,7 @@ from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.signing.identity import Suite
 from quorate.model.signing.signed_statements import Signed
-from quorate.node.peer_versions import Releases
+from quorate.node.handlers.peer_versions import Releases
 from quorate.receipt.verify import to_json
 
 NEWER = "other_version"

@@ -30,7 +30,7 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.transaction import Equivocation
 from quorate.model.units import NodeId
 from quorate.node import wiring
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.role import Provider

@@ -10,8 +10,8 @@ from tests.support.network import Network
 
 from quorate.adapters.transport.blob_ranges import HEAD_BYTES, RANGE
 from quorate.crypto.digests import blob_digest
-from quorate.node.blob_fetcher import RANGE_BYTES
 from quorate.node.roles.provider.blob_access import name_loan
+from quorate.node.transfers.blob_fetcher import RANGE_BYTES
 
 
 def asked_for(network: Network, name: str, digest: bytes, after: int = 0) -> list[int]:

@@ -31,7 +31,7 @@ from quorate.errors import QuorateError
 from quorate.model.market.discovery import WANTED
 from quorate.model.signing.identity import DEFAULT_SUITE
 from quorate.model.units import MIB, NodeId
-from quorate.node.range_requests import DEPTH, PeerRanges
+from quorate.node.transfers.range_requests import DEPTH, PeerRanges
 
 SEQUENCER, REQUESTER = 0, 1
 RESULTS = "results: "

@@ -19,7 +19,7 @@ from quorate.model.effects import Effect, Post, Send
 from quorate.model.serialization.codec import Value, decode
 from quorate.model.transaction import Cancel, CloseForced, Settle
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.plugins import ContractPlugin
 from quorate.node.role import MessageHandler

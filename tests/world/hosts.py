@@ -35,7 +35,7 @@ from quorate.model.services.service_replication import MessageRefused, MessageSe
 from quorate.model.services.service_slot import MessageAnswered, ServiceMessage
 from quorate.model.services.web import WebReply, WebRequest
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.host.service_host import ServiceHost

@@ -24,7 +24,7 @@ from quorate.model.serialization.codec import Value, encode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import AskOffer, Equivocation, ForceCommit, ForceReveal, ForceRound
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.role import MessageHandler
 from quorate.node.roles.provider.role import Provider
 

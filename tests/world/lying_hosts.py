@@ -13,7 +13,7 @@ from quorate.model.services.service_replication import LeaderDoubted, MessageSer
 from quorate.model.services.service_slot import MessageSlot, SeatSignature, SignedLead, SignedVow, SlotLead
 from quorate.model.services.web import WebRequest, sentence
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import Role
 from quorate.products.services.node.host.service_host import ServiceHost

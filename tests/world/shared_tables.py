@@ -26,8 +26,9 @@ from quorate.crypto import checkpoints
 from quorate.messaging.evidence_verifier import Directory
 from quorate.model.network import Genesis
 from quorate.model.units import NodeId
-from quorate.node import evidence_store, membership, node
+from quorate.node import evidence_store, node
 from quorate.node.organisation_caps import OrganisationCaps
+from quorate.node.peers import membership
 
 Nodes = frozenset[NodeId]
 NOTICE_S = 0.1

@@ -20,10 +20,10 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.crypto.digests import blob_digest
 from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.units import Digest, NodeId
-from quorate.node.blob_fetcher import RANGE_BYTES
 from quorate.node.roles.provider.blob_access import HAS_READERS, name_loan
 from quorate.node.roles.provider.blob_readers import READER
 from quorate.node.roles.provider.role import Provider
+from quorate.node.transfers.blob_fetcher import RANGE_BYTES
 from quorate.ports import Row
 
 pytestmark = pytest.mark.slow

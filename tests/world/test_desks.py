@@ -29,7 +29,7 @@ from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.admission.trusted_authorities import GRACE_MS, TrustedAuthorities, TrustFiles
 from quorate.node.deployment.duplicate_check import await_absence_at_all
 from quorate.node.governance_handler import Governance
-from quorate.node.peer_versions import Releases
+from quorate.node.handlers.peer_versions import Releases
 from quorate.node.roles.authority import admission_handler
 from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.desk_naming import keep_named

@@ -24,7 +24,7 @@ from quorate.crypto.digests import blob_digest, value_digest
 from quorate.model.job_parts.dataset import DataOrder
 from quorate.model.submission import Await
 from quorate.model.units import Digest, NodeId
-from quorate.node.range_requests import PeerRanges
+from quorate.node.transfers.range_requests import PeerRanges
 
 pytestmark = pytest.mark.slow
 

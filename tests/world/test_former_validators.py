@@ -23,8 +23,8 @@ from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.settlement import Settlement
 from quorate.model.signing.signed_statements import quoted
-from quorate.node.history_pin import HistoryPin
-from quorate.node.peer_versions import Releases
+from quorate.node.handlers.peer_versions import Releases
+from quorate.node.ledger_queries.history_pin import HistoryPin
 from quorate.receipt.history import list_receipt_history_claims
 
 pytestmark = pytest.mark.slow
@@ -71,7 +71,9 @@ def test_a_false_history_passes_only_until_the_upgrade() -> None:
         for false in (replace(claim, size=10**6), replace(claim, eras=("0" * 64,) * 3)):
             assert (await pin.compare(false)).history == "forged"
         assert (await pin.compare(replace(claim, network="0" * 64))).history == "unpinned"
-        with patch("quorate.node.history_pin.AskLogRoot", first_protocol=10) as ahead:  # as if all validators lagged
+        with patch(
+            "quorate.node.ledger_queries.history_pin.AskLogRoot", first_protocol=10
+        ) as ahead:  # as if all validators lagged
             ahead.side_effect = lambda era, size, nonce: AskLogRoot(era + 1, size, nonce)
             view = await pin.compare(claim)
         assert (view.history, view.detail) == ("unpinned", "the validators did not respond")

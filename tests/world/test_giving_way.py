@@ -16,7 +16,7 @@ from quorate.api.endpoints.registry import REQUESTER
 from quorate.errors import InvalidField
 from quorate.model.submission import Order
 from quorate.model.units import JobId
-from quorate.node.loop_pacing import WATCHED_MS, Pacing
+from quorate.node.loop.loop_pacing import WATCHED_MS, Pacing
 from quorate.node.roles.requester.job_handler import JobHandler
 
 

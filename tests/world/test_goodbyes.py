@@ -14,7 +14,7 @@ from quorate.errors import CohortTooLarge
 from quorate.jobs.member.statements import build_ack
 from quorate.jobs.requester.state import JobState, replace
 from quorate.model.units import Millis, NodeId
-from quorate.node.presence import FLAP_MS, GOODBYE_MS, Presence
+from quorate.node.peers.presence import FLAP_MS, GOODBYE_MS, Presence
 
 pytestmark = pytest.mark.slow
 

@@ -19,11 +19,11 @@ from quorate.model.responses.governance_views import AppointmentOrder, ApprovalO
 from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.transaction import Register, Remove, TransferCredits
 from quorate.model.units import HOUR_MS
-from quorate.node import drain_handler
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
 from quorate.node.governance_handler import Governance
-from quorate.node.peer_versions import Releases
+from quorate.node.handlers import drain_handler
+from quorate.node.handlers.peer_versions import Releases
 from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.role import AuthorityRole
 

@@ -24,9 +24,9 @@ from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.transaction import Remove
 from quorate.model.validators import RetireSequencer
 from quorate.node.governance_handler import Governance
-from quorate.node.history_pin import HistoryPin
-from quorate.node.ledger_client import LedgerClient
-from quorate.node.peer_versions import Releases
+from quorate.node.handlers.peer_versions import Releases
+from quorate.node.ledger_queries.history_pin import HistoryPin
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.receipt.history import list_receipt_history_claims
 from quorate.receipt.service import check_service_receipt, encode_service_receipt
 

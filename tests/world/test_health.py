@@ -17,9 +17,9 @@ from quorate.cli.machines.admission import summarize_offer
 from quorate.dashboard.pages import network
 from quorate.errors import NotServing
 from quorate.node.deployment.control import trouble_of
-from quorate.node.health import condition_of, ledger_of, metrics_of
-from quorate.node.peer_versions import Releases
-from quorate.node.problem_reports import CHECK_EVERY_S, publish_problems
+from quorate.node.handlers.health import condition_of, ledger_of, metrics_of
+from quorate.node.handlers.peer_versions import Releases
+from quorate.node.handlers.problem_reports import CHECK_EVERY_S, publish_problems
 
 
 async def require_problem(computer: Computer, code: str, status: int, public: str) -> str:

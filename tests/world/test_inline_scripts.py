@@ -16,7 +16,7 @@ from quorate.messaging.blob_pieces import PIECE_BYTES, PIECED_BLOB_BYTES_MAX, jo
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import MIB
-from quorate.node.blob_fetcher import Fetcher
+from quorate.node.transfers.blob_fetcher import Fetcher
 
 pytestmark = pytest.mark.slow
 

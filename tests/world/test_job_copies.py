@@ -21,7 +21,7 @@ from quorate.messaging.envelopes import Outgoing
 from quorate.model.nodes.job_copies import AskJobCopy, JobCopyNews, KeepJobCopy
 from quorate.model.nodes.ledger_copies import NO_ID
 from quorate.model.units import MIB
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 from quorate.node.roles.provider import job_copies
 from quorate.node.roles.provider.job_copies import COPY, ROW_BYTES
 from quorate.node.roles.requester.job_copies import PAYMENT_WAIT_MS, Batch, JobCopies

@@ -23,8 +23,8 @@ from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Envelope
 from quorate.model.submission import Await
 from quorate.model.units import JobId, NodeId
+from quorate.node.loop.rows import unpack
 from quorate.node.node import Node
-from quorate.node.rows import unpack
 
 pytestmark = pytest.mark.slow
 

@@ -39,8 +39,8 @@ from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeF
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import MIB, JobId, Millis
-from quorate.node.kept_results import name_release
 from quorate.node.roles.requester.result_fetcher import choose_list
+from quorate.node.transfers.kept_results import name_release
 from quorate.verify.methods import OWN
 
 pytestmark = pytest.mark.slow

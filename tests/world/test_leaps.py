@@ -13,7 +13,7 @@ from tests.world.world import World, play
 from quorate.errors import ClockSkew, PolicyRefused
 from quorate.model.transaction import WithdrawOffer
 from quorate.model.units import DAY_MS, HOUR_MS
-from quorate.node.health import condition_of, confirm_clock
+from quorate.node.handlers.health import condition_of, confirm_clock
 from quorate.node.transactions import RESEND_MS
 from quorate.ports import KernelTime
 

@@ -23,11 +23,11 @@ from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Envelope, Proven
 from quorate.model.units import NodeId
-from quorate.node.health import condition_of
+from quorate.node.handlers.health import condition_of
+from quorate.node.handlers.peer_versions import Releases
 from quorate.node.ledger_copies import copier, journal
 from quorate.node.ledger_copies.format import PIECE, load_head, rebuild_store
 from quorate.node.ledger_copies.keeper import Keeper
-from quorate.node.peer_versions import Releases
 from quorate.ports import Row
 from quorate.receipt.verify import check
 

@@ -30,7 +30,7 @@ from quorate.messaging.envelopes import Outgoing
 from quorate.model.serialization.codec import decode
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS
-from quorate.node.health import confirm_clock
+from quorate.node.handlers.health import confirm_clock
 from quorate.node.retention import expiry_index
 from quorate.node.roles.ledger.block_store import BLOCK, HEAD, MARKS, PART, height_key
 from quorate.node.roles.ledger.history_settings import HistorySettings

@@ -22,7 +22,7 @@ from quorate.execute.engine import Task
 from quorate.market.load_balancing import FAVOURITE_WEIGHT
 from quorate.model.offer import Offer
 from quorate.model.units import MIB
-from quorate.node.bandwidth import Bandwidth
+from quorate.node.transfers.bandwidth import Bandwidth
 
 GIVEN = Random(1).randbytes(600_000)
 MACHINES = ((2, 1000), (1, 1000), (2, 500), (2, 250), (2, 100))

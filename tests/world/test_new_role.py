@@ -13,7 +13,7 @@ from quorate.messaging.envelopes import Message
 from quorate.model.serialization.codec import Value, decode
 from quorate.model.signing.signed_statements import Hello
 from quorate.model.units import Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler, Role
 from quorate.node.state_machines import MachineKind, Machines, RetentionRule

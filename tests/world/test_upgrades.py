@@ -18,7 +18,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.protocols import NEWEST
 from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.serialization.codec import decode, encode
-from quorate.node.peer_versions import Releases
+from quorate.node.handlers.peer_versions import Releases
 
 pytestmark = pytest.mark.slow
 

@@ -43,7 +43,7 @@ from quorate.model.protocols import NEWEST, RULES
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
 from quorate.node.deployment.new_network import STAKE_MICRO
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 
 HONEST = "honest"
 TWICE = "asks twice the median"

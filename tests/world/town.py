@@ -31,10 +31,10 @@ from quorate.model.offer import Offer
 from quorate.model.protocols import NEWEST
 from quorate.model.units import NodeId
 from quorate.model.validators import SeatKeys
+from quorate.node.handlers.peer_versions import Releases
 from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper
 from quorate.node.node import Node
-from quorate.node.peer_versions import Releases
 from quorate.node.ports import Ports
 from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS
 from quorate.node.role import Role

@@ -23,20 +23,20 @@ from quorate.node.access.grants import GrantBook
 from quorate.node.access.job_posts import PostBook
 from quorate.node.access.tenant_handler import TenantHandler, follow_replacements
 from quorate.node.access.tenant_registry import Registry
-from quorate.node.channel_handler import ChannelHandler
-from quorate.node.drain_handler import DrainHandler
 from quorate.node.friends import Friends
 from quorate.node.governance_handler import Governance
-from quorate.node.key_handler import KeyHandler
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.handlers.channel_handler import ChannelHandler
+from quorate.node.handlers.drain_handler import DrainHandler
+from quorate.node.handlers.peer_versions import Releases
+from quorate.node.handlers.policy_handler import PolicyHandler
+from quorate.node.ledger_queries.key_handler import KeyHandler
+from quorate.node.ledger_queries.ledger_client import LedgerClient
+from quorate.node.ledger_queries.score_reader import ScoreReader
 from quorate.node.node import Node
-from quorate.node.peer_versions import Releases
-from quorate.node.policy_handler import PolicyHandler
 from quorate.node.roles.authority.role import AuthorityRole
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.job_handler import JobHandler
 from quorate.node.roles.requester.role import Requester
-from quorate.node.score_reader import ScoreReader
 
 
 def handlers_of(node: Node) -> Handlers:

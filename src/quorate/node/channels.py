@@ -15,7 +15,7 @@ from quorate.model.serialization.codec import Value, decode
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Asker, Turn
+from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionRule
 

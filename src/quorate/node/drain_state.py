@@ -22,8 +22,8 @@ from quorate.model.networks.node_departure import AskObligations, Obligations
 from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Hello, ServiceState
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.peer_requests import PeerRequests, RequestingNode
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.peers.peer_requests import PeerRequests, RequestingNode
 from quorate.node.role import Role
 from quorate.ports import Chain, Entropy, Row, Store
 

@@ -11,8 +11,8 @@ from quorate.model.signing.identity import KeyBundle
 from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
+from quorate.node.loop.rows import own_row
 from quorate.node.retention.expiry_index import ExpiryIndex, Thing
-from quorate.node.rows import own_row
 
 REMEMBERED_MAX = 2_000
 

@@ -16,10 +16,10 @@ from quorate.model.market.friends import FRIENDS_MAX, FriendList, FriendOrder, F
 from quorate.model.network_membership import ID_DIGITS_MIN
 from quorate.model.serialization.codec import decode
 from quorate.model.units import AMOUNT_MAX, MicroCredits, Millis, NodeId
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
-from quorate.node.rate_limits import RateLimits
-from quorate.node.rows import pack, unpack
+from quorate.node.peers.rate_limits import RateLimits
 
 ROW = ("friends", b"circle")
 TABS_EVERY_MS = 60_000

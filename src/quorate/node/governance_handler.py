@@ -36,11 +36,11 @@ from quorate.model.responses.governance_views import (
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Millis, NodeId
 from quorate.model.validators import RetireSequencer
 from quorate.node.admission.known_desks import KnownDesks
-from quorate.node.ledger_client import ANSWER_S, LedgerClient, ledger_silent
-from quorate.node.loop_turn import Turn
-from quorate.node.membership import member_named
+from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_silent
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.membership import member_named
+from quorate.node.peers.peer_requests import PeerRequests
 
 HANDOVER_MOTION = "let the sequencer hand the ledger over to validators"
 TERM_MS = 2 * CLOCK_SKEW_MS_MAX

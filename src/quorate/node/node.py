@@ -36,31 +36,31 @@ from quorate.model.serialization.codec import Value, decode, type_tag
 from quorate.model.signing.signed_statements import Hello, Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MIB, Digest, Millis, NodeId
-from quorate.node.blob_fetcher import Fetcher
-from quorate.node.contacts import Contacts
-from quorate.node.data_set_store import DataStore
-from quorate.node.discovery import Discovery
 from quorate.node.disk_space import Disk
 from quorate.node.drain_state import DrainState
 from quorate.node.evidence_store import EvidenceStore
-from quorate.node.fault_log import FaultLog, ends_node
-from quorate.node.loop_pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
-from quorate.node.loop_turn import Turn, Work, attempted
-from quorate.node.membership import Membership
-from quorate.node.outbox import Outbox
-from quorate.node.peer_clocks import PeerClocks
+from quorate.node.loop.error_log import FaultLog, ends_node
+from quorate.node.loop.loop_pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
+from quorate.node.loop.loop_turn import Turn, Work, attempted
+from quorate.node.loop.outbox import Outbox
+from quorate.node.loop.rows import SideRows
+from quorate.node.loop.timers import Alarm, SteadyClock, TimerKey, Timers
+from quorate.node.peers.contacts import Contacts
+from quorate.node.peers.discovery import Discovery
+from quorate.node.peers.membership import Membership
+from quorate.node.peers.peer_clocks import PeerClocks
+from quorate.node.peers.presence import Presence
+from quorate.node.peers.quorum_reads import QuorumReads
 from quorate.node.policies import NodePolicies
 from quorate.node.ports import Ports
-from quorate.node.presence import Presence
-from quorate.node.quorum_reads import QuorumReads
 from quorate.node.retention.blobs import DatedBlobs
 from quorate.node.retention.expiry_index import ExpiryIndex, blob_things
 from quorate.node.retention.sweeper import SWEEP_EVERY_MS, Sweeper
 from quorate.node.role import MessageHandler, Role
-from quorate.node.rows import SideRows
 from quorate.node.telemetry.spans import Telemetry
-from quorate.node.timers import Alarm, SteadyClock, TimerKey, Timers
 from quorate.node.transactions import Transactions, signed_first
+from quorate.node.transfers.blob_fetcher import Fetcher
+from quorate.node.transfers.data_set_store import DataStore
 from quorate.ports import BlobSource
 
 log = logging.getLogger("quorate.node")

@@ -19,9 +19,9 @@ from quorate.execute.packages.file_store import PackageFiles, PinnedFile
 from quorate.execute.runtimes.published import published
 from quorate.execute.sandbox.install import BACKEND_PACKAGES
 from quorate.model.units import Digest, NodeId
-from quorate.node.blob_fetcher import Fetcher
 from quorate.node.node import Node
-from quorate.node.range_requests import PAUSE_S
+from quorate.node.transfers.blob_fetcher import Fetcher
+from quorate.node.transfers.range_requests import PAUSE_S
 
 BEGIN_S = 60
 BYTES_PER_S_MIN = 100_000

@@ -20,7 +20,7 @@ from quorate.model.offer import Offer, Prices
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 
 
 class LocalWorkers(NamedTuple):

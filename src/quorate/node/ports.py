@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from quorate.node.blob_fetcher import BlobStore
+from quorate.node.transfers.blob_fetcher import BlobStore
 from quorate.ports import Chain, Chunks, Clock, Copies, Entropy, Store, Transport
 
 

@@ -17,7 +17,7 @@ from quorate.model.serialization.codec import Value
 from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 
 MessageHandler: TypeAlias = Callable[[Message, Turn], None]
 
@@ -38,7 +38,7 @@ class Role:
 
     name: ClassVar[str] = ""
     gives_way: ClassVar[bool] = False
-    """Whether other tasks may run between two messages of a turn (`node/loop_pacing.py`)."""
+    """Whether other tasks may run between two messages of a turn (`node/loop/loop_pacing.py`)."""
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         """The messages that this role reads, and what reads them. Several roles may read the same kind of message."""

@@ -20,8 +20,8 @@ from quorate.node.admission.client import call_authority
 from quorate.node.admission.listener import AdmissionListener
 from quorate.node.admission.shared_port import SharedPort
 from quorate.node.admission.trusted_authorities import TrustedAuthorities
+from quorate.node.handlers.problem_reports import publish_problems
 from quorate.node.node import Node
-from quorate.node.problem_reports import publish_problems
 from quorate.node.roles.authority.admission_handler import answer
 from quorate.node.roles.authority.desk_naming import keep_named
 from quorate.node.roles.authority.role import AuthorityRole

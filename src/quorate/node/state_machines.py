@@ -18,11 +18,11 @@ from cachetools import FIFOCache
 
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, Millis
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import keys_after, pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.archive import Volumes
 from quorate.node.retention.expiry_index import YEAR_DAYS, Thing, blob_things
-from quorate.node.rows import keys_after, pack, unpack
 
 State = TypeVar("State", bound=msgspec.Struct)
 Event = TypeVar("Event")

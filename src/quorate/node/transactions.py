@@ -19,10 +19,10 @@ from quorate.model.signing.signed_statements import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, Cancel, Equivocation, Settle
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.evidence_store import EvidenceStore
-from quorate.node.loop_turn import Asker, PendingPost, Turn
-from quorate.node.outbox import Outbox
+from quorate.node.loop.loop_turn import Asker, PendingPost, Turn
+from quorate.node.loop.outbox import Outbox
+from quorate.node.loop.timers import Alarm
 from quorate.node.retention.expiry_index import Thing
-from quorate.node.timers import Alarm
 from quorate.ports import Chain
 
 log = logging.getLogger("quorate.node")

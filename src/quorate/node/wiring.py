@@ -74,14 +74,13 @@ from quorate.model.validators import SeatKeys
 from quorate.node.admission.certificate_renewal import Certificates
 from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
 from quorate.node.admission.trusted_authorities import TrustFiles
-from quorate.node.bandwidth import bandwidth_of
 from quorate.node.chosen_address import AddressFollower
+from quorate.node.handlers.peer_versions import Releases
 from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper
 from quorate.node.listen_addresses import host_towards, require_free
 from quorate.node.node import Node
 from quorate.node.package_transfer import lend_runtime_package
-from quorate.node.peer_versions import Releases
 from quorate.node.plugins import LocalWorkers
 from quorate.node.ports import Ports
 from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS, WORKER_PLUGINS
@@ -100,6 +99,7 @@ from quorate.node.roles.provider.selftest import measured_offer
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.wheels import WheelRelay
 from quorate.node.roles.sequencer import Sequencer
+from quorate.node.transfers.bandwidth import bandwidth_of
 from quorate.ports import Store
 from quorate.privacy.tiers import tier_prices
 

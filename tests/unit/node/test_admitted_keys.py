@@ -14,9 +14,9 @@ from tests.support.node_ports import node_ports
 from quorate.crypto.signing import node_id
 from quorate.errors import WorldError
 from quorate.model.serialization.codec import encode
-from quorate.node.loop_turn import Turn
-from quorate.node.membership import CHANGE
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peers.membership import CHANGE
 from quorate.ports import Row
 
 pytestmark = pytest.mark.slow

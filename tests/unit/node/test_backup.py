@@ -33,7 +33,7 @@ from quorate.node.deployment.backup import STORE, write_backup
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.new_network import found
 from quorate.node.drain_state import BACKUP_MARKS, RESTORED
-from quorate.node.quorum_reads import HANDOVER
+from quorate.node.peers.quorum_reads import HANDOVER
 from quorate.ports import Row
 
 OTHERS = (

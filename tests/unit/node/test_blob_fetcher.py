@@ -20,7 +20,7 @@ from tests.world.wire import Wire
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest, NodeId
 from quorate.node import package_transfer
-from quorate.node.blob_fetcher import ABSENCE_S_MAX, RANGE_BYTES, Fetcher, FetchLimits
+from quorate.node.transfers.blob_fetcher import ABSENCE_S_MAX, RANGE_BYTES, Fetcher, FetchLimits
 
 RANGES = 24
 BLOB = Random(1).randbytes(RANGES * RANGE_BYTES - 5)

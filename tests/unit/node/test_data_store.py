@@ -16,8 +16,8 @@ from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.errors import DiskFull, QuotaReached
 from quorate.model.job_parts.dataset import CHUNK_BYTES, DataUse, stored_bytes
 from quorate.model.units import DAY_MS, Digest
-from quorate.node import data_set_store
-from quorate.node.data_set_store import DataStore, KeepTerms
+from quorate.node.transfers import data_set_store
+from quorate.node.transfers.data_set_store import DataStore, KeepTerms
 
 SIZE = 1_000
 SETS = {name: sealed_set({"file": noise(SIZE)}, name) for name in "abcd"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from quorate.model.units import NodeId
-from quorate.node.range_requests import DownloadPlaces
+from quorate.node.transfers.range_requests import DownloadPlaces
 
 LOUD, SECOND, THIRD, FOURTH, LATE = (NodeId(bytes([number]) * 32) for number in range(5))
 

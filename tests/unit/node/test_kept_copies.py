@@ -17,7 +17,7 @@ from quorate.model.serialization.codec import encode
 from quorate.node.ledger_copies import format as copy_format
 from quorate.node.ledger_copies import journal, keeper
 from quorate.node.ledger_copies.format import PIECE, Mark, Origin, Stream, load_head
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.roles.provider import job_copies
 from quorate.ports import Row
 

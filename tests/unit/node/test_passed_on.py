@@ -20,7 +20,7 @@ from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.signing.signed_statements import Envelope, Plain
 from quorate.model.transaction import Answer, TransferCredits
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.sequencer import Sequencer
 

@@ -4,8 +4,8 @@ import asyncio
 from types import SimpleNamespace
 
 from quorate.messaging.envelopes import Outgoing
-from quorate.node.loop_turn import Turn
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.peers.peer_requests import PeerRequests
 
 QUESTION = Outgoing(b"peer", "question")
 

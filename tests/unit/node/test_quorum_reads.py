@@ -22,7 +22,7 @@ from quorate.model.network_membership import MemberNews
 from quorate.model.serialization.codec import Value, decode, encode, type_tag
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.validators import SeatKeys
-from quorate.node.quorum_reads import QuorumReads
+from quorate.node.peers.quorum_reads import QuorumReads
 
 WORLD = World(providers=4)
 FIRST, SECOND, *_ = WORLD.providers

@@ -13,7 +13,7 @@ from quorate.node.deployment.backup import STORE, restore_backup, write_backup
 from quorate.node.deployment.duplicate_check import identity_under
 from quorate.node.deployment.new_network import found
 from quorate.node.deployment.server_recovery import consent_to_continue, recover_server, write_recovery_file
-from quorate.node.quorum_reads import HANDOVER
+from quorate.node.peers.quorum_reads import HANDOVER
 from quorate.node.wiring import backup_tools
 from quorate.ports import Row
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.model.units import Millis
-from quorate.node.timers import STALE_TIMERS_MAX, Timers
+from quorate.node.loop.timers import STALE_TIMERS_MAX, Timers
 
 
 def test_keys_come_in_order_of_time_and_once() -> None:

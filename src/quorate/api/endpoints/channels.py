@@ -12,7 +12,7 @@ from quorate.model.payments.money import MoneyOrder
 from quorate.model.units import DIGEST_BYTES
 
 if TYPE_CHECKING:
-    from quorate.node.channel_handler import ChannelHandler
+    from quorate.node.handlers.channel_handler import ChannelHandler
 
 CHANNELS: ApiRole[ChannelHandler] = ApiRole("channels")
 DIGITS_MIN = 4

@@ -13,8 +13,8 @@ from quorate.model.dispute import CaseNews
 from quorate.model.market.score_feed import NEWEST, ScoreFeed
 
 if TYPE_CHECKING:
+    from quorate.node.ledger_queries.score_reader import ScoreReader
     from quorate.node.roles.requester.job_handler import JobHandler
-    from quorate.node.score_reader import ScoreReader
 
 SCORES: ApiRole[ScoreReader] = ApiRole("scores")
 

@@ -8,7 +8,7 @@ from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.networks.node_departure import DepartureView, ServiceView
 
 if TYPE_CHECKING:
-    from quorate.node.drain_handler import DrainHandler
+    from quorate.node.handlers.drain_handler import DrainHandler
 
 LEAVING: ApiRole[DrainHandler] = ApiRole("leaving")
 

@@ -15,7 +15,7 @@ from quorate.model.units import NodeId
 from quorate.model.users.key_recovery import AccountKeys, KeysProof, ReplaceKeys
 
 if TYPE_CHECKING:
-    from quorate.node.key_handler import KeyHandler
+    from quorate.node.ledger_queries.key_handler import KeyHandler
 
 KEYS: ApiRole[KeyHandler] = ApiRole("keys")
 

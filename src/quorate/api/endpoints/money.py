@@ -11,7 +11,7 @@ from quorate.api.http_forms import Parameters
 from quorate.model.payments.money import WHY, AccountView, Holdings, LeavingView, MoneyOrder, Movement, MovementView
 
 if TYPE_CHECKING:
-    from quorate.node.ledger_client import LedgerClient
+    from quorate.node.ledger_queries.ledger_client import LedgerClient
 
 MONEY: ApiRole[LedgerClient] = ApiRole("purse")
 

@@ -35,7 +35,7 @@ async def health(handler: Node, caller: Caller, request: None) -> Health:
 @EVERY_NODE.endpoint("GET", "/readyz", Scope.PUBLIC)
 async def readiness(handler: Node, caller: Caller, request: None) -> Health:
     """Readiness probe: responds with 503 while the node has a problem, or is drained."""
-    from quorate.node.health import summarize_problems
+    from quorate.node.handlers.health import summarize_problems
 
     if why := summarize_problems(handler):
         raise NotServing(why, field="node", fix="run quorate node status for details")
@@ -47,7 +47,7 @@ async def metrics(handler: Node, caller: Caller, request: None) -> str:
     """Returns the metrics of this process, for Prometheus. They identify no job, person or tenant, and only those
     services whose owner has exported them.
     """
-    from quorate.node.health import metrics_of
+    from quorate.node.handlers.health import metrics_of
 
     return metrics_of(handler) + "".join([await collect(caller.sees) for collect in handler.telemetry.collectors])
 

@@ -25,7 +25,7 @@ async def network(handler: JobHandler, caller: Caller, request: None) -> Network
 @EVERY_NODE.endpoint("GET", "/v1/node", Scope.SIGNED_IN)
 async def node_state(handler: Node, caller: Caller, request: None) -> NodeView:
     """Returns this node's identity, and whether it is working."""
-    from quorate.node.health import condition_of
+    from quorate.node.handlers.health import condition_of
 
     return condition_of(handler)
 
@@ -33,7 +33,7 @@ async def node_state(handler: Node, caller: Caller, request: None) -> NodeView:
 @EVERY_NODE.endpoint("GET", "/v1/ledger", Scope.SIGNED_IN)
 async def ledger_state(handler: Node, caller: Caller, request: None) -> LedgerView:
     """Returns who orders the ledger, and whether it is making progress."""
-    from quorate.node.health import ledger_of
+    from quorate.node.handlers.health import ledger_of
 
     return ledger_of(handler)
 
@@ -41,7 +41,7 @@ async def ledger_state(handler: Node, caller: Caller, request: None) -> LedgerVi
 @EVERY_NODE.endpoint("POST", "/v1/ledger/history", Scope.SIGNED_IN)
 async def compare_history(handler: Node, caller: Caller, request: HistoryClaim) -> HistoryView:
     """Checks whether the current validators vouch for a checkpoint whose signatures the caller has verified."""
-    from quorate.node.history_pin import HistoryPin
+    from quorate.node.ledger_queries.history_pin import HistoryPin
 
     return await handler.part(HistoryPin).compare(request)
 
@@ -49,7 +49,7 @@ async def compare_history(handler: Node, caller: Caller, request: HistoryClaim) 
 @EVERY_NODE.endpoint("POST", "/v1/ledger/clock", Scope.NODE_OPERATE, status=204)
 async def confirm_clock(handler: Node, caller: Caller, request: None) -> None:
     """Confirms this node's clock, so that its ledger resumes after a clock jump. Ledger time never goes back."""
-    from quorate.node import health
+    from quorate.node.handlers import health
 
     await health.confirm_clock(handler)
 

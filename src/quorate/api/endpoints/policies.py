@@ -8,7 +8,7 @@ from quorate.api.endpoints.registry import POLICY, REQUESTER, Caller, Scope
 from quorate.model.responses.policy_views import FactsWanted, PolicyFacts, PolicyList, PolicyView
 
 if TYPE_CHECKING:
-    from quorate.node.policy_handler import PolicyHandler
+    from quorate.node.handlers.policy_handler import PolicyHandler
     from quorate.node.roles.requester.job_handler import JobHandler
 
 

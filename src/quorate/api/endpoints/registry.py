@@ -17,8 +17,8 @@ from quorate.model.units import digest_named as digest_named
 
 if TYPE_CHECKING:
     from quorate.node.access.authentication import Authenticator
+    from quorate.node.handlers.policy_handler import PolicyHandler
     from quorate.node.node import Node
-    from quorate.node.policy_handler import PolicyHandler
     from quorate.node.roles.requester.job_handler import JobHandler
 
 HEX = re.compile(r"[0-9a-f]+")

@@ -8,7 +8,7 @@ from quorate.api.endpoints.registry import ApiRole, Caller, Scope
 from quorate.model.responses.upgrade_views import ReleasesView, UpgradeOrder, UpgradeView
 
 if TYPE_CHECKING:
-    from quorate.node.peer_versions import Releases
+    from quorate.node.handlers.peer_versions import Releases
 
 RELEASES: ApiRole[Releases] = ApiRole("releases")
 

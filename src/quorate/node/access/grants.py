@@ -16,8 +16,8 @@ from quorate.model.network_membership import ID_DIGITS_MIN
 from quorate.model.units import DAY_MS
 from quorate.model.users.grant import AccessGrant, Grantee, GrantOrder, GrantView, did_of
 from quorate.node.access.tenant_registry import Registry
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
-from quorate.node.rows import pack, unpack
 
 GRANTS_MAX = 1_000
 """For each tenant, with those that were removed and have not expired."""

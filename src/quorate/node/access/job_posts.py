@@ -12,9 +12,9 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, JobId, 
 from quorate.model.users.job_posts import COLLEAGUES_MAX, POST_DOMAIN, POSTS_MAX, JobPost, JobThread, SignedPost
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.tenant_registry import Registry
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.roles.requester.job_handler import JobHandler
-from quorate.node.rows import pack, unpack
 
 _POST, _THREAD = "job_post", "job_thread"
 

@@ -13,9 +13,9 @@ import msgspec
 from quorate.access.caller import Caller
 from quorate.model.responses.access_views import AccessLine, AccessPage, Via
 from quorate.model.units import HOUR_MS, Millis
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import unpack
 from quorate.node.node import Node
-from quorate.node.rows import unpack
 
 KEPT_DAYS = 30
 SAVE_MS = 10_000

@@ -34,7 +34,7 @@ from quorate.model.users.key_recovery import KeysReplaced
 from quorate.node.access.grants import GrantBook
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.access.tenant_usage import TenantUsage
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.node.roles.requester.role import Requester
 

@@ -19,10 +19,10 @@ from quorate.model.responses.access_views import NewToken, SessionView, TokenOrd
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.access.authentication import Authenticator, Pass
 from quorate.node.drain_state import OLD_ACCESS
-from quorate.node.loop_turn import in_turn
+from quorate.node.loop.loop_turn import in_turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
-from quorate.node.rows import pack, unpack
 
 TOKENS_MAX = 256
 """For each tenant."""

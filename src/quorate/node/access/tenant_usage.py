@@ -23,8 +23,8 @@ from quorate.model.job import Job
 from quorate.model.responses.access_views import QuotaUse
 from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
 from quorate.node.access.authentication import OF_ALL_TICKETS, Authenticator
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.roles.requester.role import Requester
-from quorate.node.rows import pack, unpack
 
 _BLOB, _CONTRACT, _JOB, _DAY = "tenant_blob", "tenant_contract", "tenant_job", "tenant_day"
 

@@ -22,8 +22,8 @@ from quorate.model.units import DAY_MS
 from quorate.node.admission.client import first_answer
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.admission.trusted_authorities import TrustedAuthorities
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.timers import set_within
 
 log = logging.getLogger("quorate.node")
 

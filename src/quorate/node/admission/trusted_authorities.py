@@ -22,7 +22,7 @@ from quorate.model.networks.desks import Desks
 from quorate.model.networks.governance import GOVERNORS_MAX, Governor
 from quorate.node.admission.client import CONNECT_S, CallDesk
 from quorate.node.admission.known_desks import KnownDesks, ask_for_desks
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 
 log = logging.getLogger("quorate.node")

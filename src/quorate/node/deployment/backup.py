@@ -51,7 +51,7 @@ from quorate.node.deployment.staged_restore import stage
 from quorate.node.deployment.validator_keys import engine_for
 from quorate.node.drain_state import BACKUP_MARKS
 from quorate.node.listen_addresses import in_a_row, require_free
-from quorate.node.quorum_reads import HANDOVER
+from quorate.node.peers.quorum_reads import HANDOVER
 from quorate.node.wiring import backup_tools
 
 STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"

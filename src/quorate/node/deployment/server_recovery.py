@@ -31,8 +31,8 @@ from quorate.node.deployment.control import has_deployment
 from quorate.node.deployment.duplicate_check import identity_under, require_stopped
 from quorate.node.deployment.new_network import Founding, placed
 from quorate.node.ledger_copies.format import Mark, rebuild_store
-from quorate.node.membership import CHANGE
-from quorate.node.quorum_reads import HANDOVER
+from quorate.node.peers.membership import CHANGE
+from quorate.node.peers.quorum_reads import HANDOVER
 from quorate.node.wiring import backup_tools
 from quorate.ports import Row
 

@@ -34,11 +34,11 @@ from quorate.node.ledger_copies.format import (
 )
 from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
-from quorate.node.rows import pack, unpack
-from quorate.node.timers import set_within
+from quorate.node.peers.peer_requests import PeerRequests
 from quorate.ports import Row
 
 log = logging.getLogger("quorate.node")

@@ -16,7 +16,7 @@ from quorate.errors import BadSeal, PolicyRefused
 from quorate.model.nodes.ledger_copies import NO_ID, PIECE_BYTES_MAX
 from quorate.model.units import NodeId
 from quorate.node.ledger_copies.journal import number_key
-from quorate.node.rows import pack, unpack
+from quorate.node.loop.rows import pack, unpack
 from quorate.ports import Row, Store
 
 PIECE = "copy_piece"

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 import msgspec
 
 from quorate.crypto.digests import blob_digest
-from quorate.node.rows import pack, unpack
+from quorate.node.loop.rows import pack, unpack
 from quorate.ports import Row, Store
 
 JOURNAL = "copy_journal"

@@ -14,9 +14,9 @@ from quorate.model.serialization.codec import decode
 from quorate.model.units import Millis
 from quorate.node.ledger_copies.format import HEAD, PIECE, Head, load_head
 from quorate.node.ledger_copies.journal import number_key
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import beginnings, keys_after, pack
 from quorate.node.node import Node
-from quorate.node.rows import beginnings, keys_after, pack
 
 REMOVALS_AT_ONCE = 128
 REMOVE_AGAIN_MS = 200

@@ -14,8 +14,8 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.errors import MalformedBytes
+from quorate.node.loop.rows import own_row, pack, unpack
 from quorate.node.retention.expiry_index import YEAR_DAYS, ExpiryIndex
-from quorate.node.rows import own_row, pack, unpack
 
 VOLUME_BYTES = 1 << 20
 """A volume takes no more once it has this size. To read one machine, the node unpacks its whole volume."""

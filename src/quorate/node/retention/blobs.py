@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest
-from quorate.node.blob_fetcher import BlobStore
 from quorate.node.retention.expiry_index import ExpiryIndex, blob_things
 from quorate.node.retention.sweeper import Sweeper
+from quorate.node.transfers.blob_fetcher import BlobStore
 
 ASKED_DAYS = 1
 

@@ -19,7 +19,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest
-from quorate.node.rows import SideRows, beginnings, pack, unpack
+from quorate.node.loop.rows import SideRows, beginnings, pack, unpack
 from quorate.ports import Clock
 
 Thing: TypeAlias = tuple[str, bytes]

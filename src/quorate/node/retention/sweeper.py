@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 
 from quorate.model.units import Digest
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.retention.expiry_index import BLOB, ExpiryIndex, Thing
 
 SWEEP_EVERY_MS = 600_000

@@ -30,7 +30,7 @@ from quorate.model.units import Millis, NodeId
 from quorate.model.validators import RetireSequencer, SeatKeys
 from quorate.node.ledger_copies.copier import Copier
 from quorate.node.ledger_copies.journal import JournaledStore
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import RoleCondition
 from quorate.node.roles.ledger.clock_guard import ClockGuard, silent_kernel

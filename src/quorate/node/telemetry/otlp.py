@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.node.fault_log import FaultLog
+from quorate.node.loop.error_log import FaultLog
 from quorate.node.telemetry.spans import Span, Telemetry, span_id, trace_id
 
 EVERY_S = 1.0

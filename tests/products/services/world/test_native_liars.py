@@ -21,7 +21,7 @@ from quorate.model.services.service_replication import DraftRan, SlotDrafted
 from quorate.model.services.service_slot import DraftResult, SeatSignature, SignedDraftResult, SlotDecision
 from quorate.model.services.web import sentence
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.proxy import reads
 from quorate.products.services.node.proxy.upstream import Upstream

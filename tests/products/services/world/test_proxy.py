@@ -40,7 +40,7 @@ from quorate.model.services.service_replication import MessageRefused, MessageSe
 from quorate.model.services.service_slot import SeatSignature
 from quorate.model.services.web import WebHeader, WebRequest, sentence
 from quorate.model.units import HOUR_MS, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import Role
 from quorate.products.services.client.log_lines import lines_of_reads

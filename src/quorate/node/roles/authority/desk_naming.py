@@ -11,7 +11,7 @@ from quorate.ledger.status_codes import Status
 from quorate.model.networks.governance import Governor, NameDesk
 from quorate.model.units import DIGEST_BYTES, Millis
 from quorate.node.admission.known_desks import KnownDesks
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.node.roles.authority.role import AuthorityRole
 

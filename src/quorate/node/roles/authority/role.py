@@ -35,13 +35,13 @@ from quorate.model.units import DAY_MS, NodeId
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import ASK_FOR_ONE
 from quorate.node.governance_handler import Governance
-from quorate.node.loop_turn import Turn, in_turn
-from quorate.node.membership import KnownMember, member_named
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
+from quorate.node.peers.membership import KnownMember, member_named
 from quorate.node.role import Role
 from quorate.node.roles.authority import rules
 from quorate.node.roles.authority.rules import Grant
-from quorate.node.rows import pack, unpack
 from quorate.ports import Store
 
 R = TypeVar("R", bound=msgspec.Struct)

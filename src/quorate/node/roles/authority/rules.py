@@ -40,7 +40,7 @@ from quorate.node.admission import proof_of_work
 from quorate.node.admission.requests import ASK_FOR_ONE, check_signed, check_uninvited
 
 if TYPE_CHECKING:  # `localnet up` needs these rules, and no ledger
-    from quorate.node.membership import KnownMember
+    from quorate.node.peers.membership import KnownMember
 
 LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "validator"}
 """On the ledger, `requester` is the user, and its machine is a `node`."""

@@ -22,9 +22,9 @@ from quorate.jobs.ledger_refusals import describe_clock_jump, describe_clock_lag
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
-from quorate.node.rows import pack, unpack
 from quorate.ports import KernelTime
 
 log = logging.getLogger("quorate.node")

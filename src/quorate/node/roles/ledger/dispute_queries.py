@@ -17,9 +17,9 @@ from quorate.model.dispute import AskCase
 from quorate.model.market.score_feed import PAGE_EVENTS, SCORES_MAX, AskScores, OperatorScore, ScoreNews
 from quorate.model.serialization.codec import Value, decode, type_tag_in
 from quorate.model.signing.signed_statements import Hello, Proven
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.rate_limits import RateLimits
+from quorate.node.peers.rate_limits import RateLimits
 from quorate.node.roles.ledger.block_store import SCORE_EVENT, LedgerRecords, height_key
 
 KEY_BYTES = 8

@@ -11,9 +11,9 @@ from quorate.ledger.state import State
 from quorate.messaging.envelopes import Message
 from quorate.model.contracts.evm import AskEvmSignature, EvmSignatureGiven, EvmStatement
 from quorate.model.serialization.codec import decode
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.rate_limits import RateLimits
+from quorate.node.peers.rate_limits import RateLimits
 from quorate.receipt.evm import evm_digest
 
 SIGNATURES_PER_S = 4

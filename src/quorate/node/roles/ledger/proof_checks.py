@@ -24,7 +24,7 @@ from quorate.ledger.state import State
 from quorate.ledger.status_codes import Refusal, Status
 from quorate.ledger.transactions import TRANSACTIONS
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 VERDICTS_MAX = TRANSACTIONS_MAX

@@ -18,9 +18,9 @@ from quorate.ledger.archive import ROW_KINDS, ignored_from_ms
 from quorate.ledger.blocks import Block
 from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
+from quorate.node.loop.rows import own_row
 from quorate.node.roles.ledger.block_store import BLOCK, SCORE_EVENT, LedgerRecords, height_key, log_refused
 from quorate.node.roles.ledger.history_settings import HistorySettings
-from quorate.node.rows import own_row
 from quorate.ports import Row
 
 PORTION_ROWS = 256

@@ -30,7 +30,7 @@ from quorate.model.services.service import AskServices, ServiceNews
 from quorate.model.signing.signed_statements import Hello, Proven
 from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 from quorate.model.users.key_recovery import NO_KEY_RECORD, AskChange, AskKeys, KeyNews
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler
 

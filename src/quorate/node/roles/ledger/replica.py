@@ -49,7 +49,7 @@ from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Proven, Signed, quoted
 from quorate.model.transaction import NOT_NOW, Answer, AskContract, AskStanding, PostResultPart, Standing, StandingEntry
 from quorate.model.units import KIB, Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler, Role
 from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, broken, height_key, snapshot_rows

@@ -19,13 +19,13 @@ from quorate.execute.kinds import blobs_of
 from quorate.jobs.member.state import LeaseState
 from quorate.model.protocols import rules_among
 from quorate.model.units import Digest, NodeId
-from quorate.node.bandwidth import bandwidth_of
-from quorate.node.blob_fetcher import BlobOwner
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import unpack
 from quorate.node.node import Node
 from quorate.node.roles.provider.blob_readers import add_reader, add_rows, is_reader, list_reader_rows
 from quorate.node.roles.provider.lease_storage import LEASE
-from quorate.node.rows import unpack
+from quorate.node.transfers.bandwidth import bandwidth_of
+from quorate.node.transfers.blob_fetcher import BlobOwner
 
 INLINE_MAX = 4_096
 HAS_READERS = ("blob_readers_added", b"of earlier leases")

@@ -28,10 +28,10 @@ from quorate.model.job_parts.dataset import (
 )
 from quorate.model.program import Program
 from quorate.model.units import Digest, NodeId
-from quorate.node.bandwidth import Bandwidth, pay
 from quorate.node.node import Node
 from quorate.node.organisation_caps import OrganisationCaps
-from quorate.node.range_requests import PAUSE_S, PLACES, DownloadPlaces
+from quorate.node.transfers.bandwidth import Bandwidth, pay
+from quorate.node.transfers.range_requests import PAUSE_S, PLACES, DownloadPlaces
 
 RANGE_BYTES = 4 * SEALED_BLOCK_BYTES
 ABSENCE_S_MAX = 300

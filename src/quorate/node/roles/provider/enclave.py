@@ -17,7 +17,7 @@ from quorate.messaging.envelopes import Message
 from quorate.model.enclave import EnclaveChallenge, MemberEvidence
 from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 if TYPE_CHECKING:

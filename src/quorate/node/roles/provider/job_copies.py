@@ -8,7 +8,7 @@ from quorate.model.nodes.job_copies import COPY_DAYS, AskJobCopy, JobCopyNews, K
 from quorate.model.protocols import rules_among
 from quorate.model.serialization.codec import decode
 from quorate.model.units import KIB, MIB
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 COPY = "job_copy"

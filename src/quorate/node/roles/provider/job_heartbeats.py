@@ -15,7 +15,7 @@ from quorate.model.runs.live_log import PULSE_MS, STREAMS, AskLog, LogPart, Puls
 from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS, HOUR_MS, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.privacy.tiers import tier_of
 

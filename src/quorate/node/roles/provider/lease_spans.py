@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from quorate.jobs.member.state import LeaseState
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.telemetry.spans import Span
 

@@ -21,8 +21,8 @@ from quorate.model.effects import Effect
 from quorate.model.networks.node_departure import Obligations
 from quorate.model.serialization.codec import decode
 from quorate.model.transaction import ForceReveal
+from quorate.node.loop.rows import pack
 from quorate.node.roles.provider.blob_readers import list_outputs, list_reader_rows
-from quorate.node.rows import pack
 from quorate.node.state_machines import MachineKind, Needs, RetentionRule
 from quorate.ports import Row
 

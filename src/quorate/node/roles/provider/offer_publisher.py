@@ -22,7 +22,7 @@ from quorate.model.responses.views import NO_STAKE
 from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
-from quorate.node.loop_turn import Asker, Turn
+from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.privacy.tiers import tier_prices

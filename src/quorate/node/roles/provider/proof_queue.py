@@ -15,8 +15,8 @@ from quorate.model.claim import ClaimBody
 from quorate.model.effects import Post
 from quorate.model.transaction import CheckProof, ProofFiles
 from quorate.model.units import Digest, NodeId
-from quorate.node.fault_log import ends_node
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.error_log import ends_node
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.blob_cache import BlobCache
 

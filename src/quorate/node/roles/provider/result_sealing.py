@@ -32,8 +32,8 @@ from quorate.model.job_parts.dataset import CHUNK_BYTES, DataFile, DataSet, chun
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, LargeFiles
 from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
-from quorate.node.data_set_store import DataStore, KeepTerms
 from quorate.node.roles.provider.data_sets import DataUnavailable
+from quorate.node.transfers.data_set_store import DataStore, KeepTerms
 from quorate.privacy.claims import bucket
 from quorate.privacy.tier import OpenedInput, Sealed
 

@@ -12,7 +12,7 @@ from quorate.model.protocols import rules_among
 from quorate.model.serialization.codec import Value
 from quorate.model.transaction import RESULT_PART_BYTES, Answer, PostResultPart
 from quorate.model.units import DIGEST_BYTES, Digest
-from quorate.node.loop_turn import Asker, Turn
+from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.blob_cache import BlobCache
 

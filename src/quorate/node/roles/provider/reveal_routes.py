@@ -12,7 +12,7 @@ from quorate.jobs.member.statements import build_own_claim, is_vote_undecided
 from quorate.model.claim import ForwardOpening, Opening
 from quorate.model.protocols import rules_among
 from quorate.model.units import Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 DIRECT_AFTER_MS = 15_000

@@ -51,9 +51,8 @@ from quorate.model.transaction import (
     Settle,
 )
 from quorate.model.units import MIB, Digest, Millis, NodeId
-from quorate.node.fault_log import ends_node
-from quorate.node.kept_results import answer_requester
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.error_log import ends_node
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.plugins import ProviderPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
@@ -81,6 +80,7 @@ from quorate.node.roles.provider.stale_leases import StaleLeases
 from quorate.node.roles.provider.storage_queue import StorageQueue
 from quorate.node.state_machines import Machines
 from quorate.node.telemetry.meters import by_stage
+from quorate.node.transfers.kept_results import answer_requester
 
 log = logging.getLogger("quorate.node")
 Plugin = TypeVar("Plugin", bound=ProviderPlugin)

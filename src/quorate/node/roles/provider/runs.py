@@ -35,8 +35,6 @@ from quorate.model.runs.run_use import RunUse
 from quorate.model.runs.trap import FAILURES, RunStatus
 from quorate.model.units import DAY_MS, MIB, Digest
 from quorate.mpc.frames import Trio
-from quorate.node.bandwidth import bandwidth_of
-from quorate.node.data_set_store import FETCHED_DAYS, KeepTerms
 from quorate.node.node import Node
 from quorate.node.organisation_caps import COMPILING, OrganisationCaps
 from quorate.node.roles.provider.blob_cache import BlobCache
@@ -47,6 +45,8 @@ from quorate.node.roles.provider.result_sealing import ResultFolder, ResultSeale
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot, SlotScheduler
 from quorate.node.roles.provider.storage_queue import StorageQueue
 from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
+from quorate.node.transfers.bandwidth import bandwidth_of
+from quorate.node.transfers.data_set_store import FETCHED_DAYS, KeepTerms
 from quorate.privacy.claims import claim
 from quorate.privacy.enclave_evidence import vouched_body
 from quorate.privacy.sealed_programs import decrypt_modules, open_module_keys

@@ -13,7 +13,7 @@ from quorate.jobs.member.state import LeaseState
 from quorate.model.effects import Post
 from quorate.model.transaction import Expire
 from quorate.model.units import Millis
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 QUIET_MS = 60_000

@@ -30,7 +30,7 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.node import Node
 from quorate.node.organisation_caps import PREPARING, OrganisationCaps
 from quorate.node.package_transfer import download, file_range, patience_s, wait_while
-from quorate.node.range_requests import PAUSE_S
+from quorate.node.transfers.range_requests import PAUSE_S
 
 log = logging.getLogger("quorate.node")
 

@@ -9,7 +9,7 @@ from functools import partial
 from quorate.execute.kinds import blobs_of, kind_of
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.retention.expiry_index import ExpiryIndex
 
 

@@ -23,8 +23,8 @@ from quorate.market.pricing import escrow_micro
 from quorate.model.payments.money import Holdings
 from quorate.model.transaction import Answer, OpenEscrow
 from quorate.model.units import NodeId
-from quorate.node.ledger_client import LedgerClient
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_queries.ledger_client import LedgerClient
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 LOOK_S = 0.25

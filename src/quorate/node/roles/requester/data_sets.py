@@ -16,7 +16,7 @@ from quorate.errors import AboveCap, InvalidField, UnknownData
 from quorate.model.job_parts.dataset import CHUNK_BLOCKS, SEALED_BLOCK_BYTES, DataOrder, DataUse, sealed_chunk_bytes
 from quorate.model.responses.views import HeldData
 from quorate.model.units import Digest
-from quorate.node.data_set_store import SETS_MAX, DataStore
+from quorate.node.transfers.data_set_store import SETS_MAX, DataStore
 
 TENANT_SETS_MAX = SETS_MAX // 8
 """So that one tenant does not take all places of the node."""

@@ -13,9 +13,9 @@ from quorate.jobs.requester.receipt import list_drawn_members
 from quorate.jobs.requester.state import JobState
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence, MemberEvidence
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.timers import set_within
 from quorate.verify.methods import method_of
 
 AGAIN_MS = 1_000

@@ -23,9 +23,9 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import decode
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.model.validators import ValidatorSet
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.timers import set_within
 from quorate.receipt.evm import build_evm_receipt, evm_digest, is_signed_by_validator
 
 ROUNDS, ROUND_S = 10, 1.0

@@ -14,7 +14,7 @@ from quorate.model.job import Job
 from quorate.model.runs.workspace import RUN_INPUT
 from quorate.model.signing.signed_statements import INLINE_BLOB_BYTES_MAX
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.ports import Blobs
 from quorate.privacy.tiers import tier_of
 

@@ -36,18 +36,18 @@ from quorate.model.nodes.job_copies import COPY_BYTES_MAX, COPY_DAYS, AskJobCopy
 from quorate.model.nodes.ledger_copies import NO_ID
 from quorate.model.protocols import rules_among
 from quorate.model.units import DAY_MS, KIB, Digest, NodeId
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack, unpack
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 from quorate.node.retention.expiry_index import YEAR_DAYS, Thing
 from quorate.node.roles.requester.job_counters import count_restored, uncount
 from quorate.node.roles.requester.job_history import final_listing
 from quorate.node.roles.requester.result_fetcher import LargeResults
 from quorate.node.roles.requester.retention import drop_unused_wraps, outputs_of
 from quorate.node.roles.requester.views import quoted_by
-from quorate.node.rows import pack, unpack
 from quorate.node.state_machines import Machines
-from quorate.node.timers import set_within
 from quorate.verify.methods import method_of
 
 PAUSE_S = 2

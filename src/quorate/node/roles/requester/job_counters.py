@@ -13,10 +13,10 @@ from quorate.jobs.requester.state import JobState
 from quorate.jobs.timeline import classify_vote
 from quorate.model.responses.monitoring_views import PERIODS_KEPT, Period, PeriodCount
 from quorate.model.units import HOUR_MS, MicroCredits
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.retention.expiry_index import ExpiryIndex
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.node.roles.requester.lost_jobs import LostJob
-from quorate.node.rows import pack, unpack
 
 PERIOD_MS: dict[Period, int] = {"minute": 60_000, "hour": HOUR_MS}
 _ALL = bytes(32)

@@ -10,7 +10,7 @@ from quorate.jobs.requester.state import JobState
 from quorate.jobs.timeline import build_timeline, classify_vote
 from quorate.model.outcome import ENDINGS
 from quorate.model.responses.monitoring_views import StepView
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.requester.job_counters import add_to_counts, sums_of
 from quorate.node.roles.requester.job_feed import Feed

@@ -16,7 +16,7 @@ from itertools import takewhile
 
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import DAY_MS, DIGEST_BYTES, JobId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.retention.expiry_index import ExpiryIndex
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.ports import Clock

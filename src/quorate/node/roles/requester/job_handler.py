@@ -35,9 +35,8 @@ from quorate.model.responses.views import Explanation, JobList, JobView, LiveVie
 from quorate.model.runs.live_log import StreamName
 from quorate.model.submission import Accepted, Await, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
-from quorate.node.blob_fetcher import BlobStore
-from quorate.node.key_handler import KeyHandler
-from quorate.node.loop_turn import Turn, in_steps, in_turn
+from quorate.node.ledger_queries.key_handler import KeyHandler
+from quorate.node.loop.loop_turn import Turn, in_steps, in_turn
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.roles.requester import views
 from quorate.node.roles.requester.data_sets import DataHandler, GrantedSpaces
@@ -47,6 +46,7 @@ from quorate.node.roles.requester.market import market, ranking
 from quorate.node.roles.requester.monitoring import MonitoringHandler
 from quorate.node.roles.requester.retention import RESULT_DAYS, outputs_of
 from quorate.node.roles.requester.role import Requester
+from quorate.node.transfers.blob_fetcher import BlobStore
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 

@@ -13,9 +13,9 @@ from quorate.model.job_listing import JobFilter
 from quorate.model.outcome import ENDINGS
 from quorate.model.responses.views import JobList, JobView
 from quorate.model.units import NodeId
+from quorate.node.loop.rows import beginnings, unpack
 from quorate.node.retention.expiry_index import Thing
 from quorate.node.roles.requester.lost_jobs import LostJobs
-from quorate.node.rows import beginnings, unpack
 from quorate.node.state_machines import Machines
 from quorate.ports import Row, Store
 

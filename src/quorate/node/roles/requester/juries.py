@@ -31,10 +31,10 @@ from quorate.model.job import Job
 from quorate.model.responses.views import JobView
 from quorate.model.serialization.codec import Value, decode
 from quorate.model.units import Digest, JobId, Millis, NodeId
-from quorate.node.ledger_client import ledger_silent
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_queries.ledger_client import ledger_silent
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.role import MessageHandler
 from quorate.privacy.tiers import tier_of

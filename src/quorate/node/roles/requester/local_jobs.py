@@ -25,8 +25,7 @@ from quorate.model.offer import DeviceClass, Offer
 from quorate.model.responses.views import LivePart, LiveView, MemberPulse, OwnMachine
 from quorate.model.runs.live_log import STREAMS, StreamName
 from quorate.model.units import HOUR_MS, Digest
-from quorate.node.data_set_store import KeepTerms
-from quorate.node.fault_log import ends_node
+from quorate.node.loop.error_log import ends_node
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.dependencies import ProviderResources
@@ -36,6 +35,7 @@ from quorate.node.roles.provider.runs import named
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot
 from quorate.node.roles.requester.result_fetcher import compute_keep_until_ms
 from quorate.node.state_machines import Machines
+from quorate.node.transfers.data_set_store import KeepTerms
 from quorate.privacy.sealed_programs import open_modules
 from quorate.privacy.tier import OpenedInput, Place, Sealed
 from quorate.privacy.tiers import tier_of

@@ -18,11 +18,11 @@ from quorate.market.amount_formatting import in_credits
 from quorate.model.responses.views import LOST, JobView
 from quorate.model.settlement import Settlement
 from quorate.model.units import DAY_MS, NodeId
-from quorate.node.ledger_client import LedgerClient
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.ledger_queries.ledger_client import LedgerClient
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
-from quorate.node.rows import pack, unpack
 
 PAUSE_S = 5
 _LOST_JOB = "lost_job"

@@ -30,12 +30,12 @@ from quorate.model.responses.monitoring_views import (
 from quorate.model.responses.views import JobView
 from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId, MicroCredits, NodeId
+from quorate.node.loop.rows import pack
 from quorate.node.roles.requester.job_counters import counted
 from quorate.node.roles.requester.job_feed import EVERY_JOB, FEED_DAYS
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.node.roles.requester.role import Requester
 from quorate.node.roles.requester.views import view_of
-from quorate.node.rows import pack
 from quorate.node.telemetry.spans import trace_id
 from quorate.verify.methods import method_of
 

@@ -11,9 +11,9 @@ from quorate.jobs.requester.state import JobEvent, JobState, ProofHeld, ProofRef
 from quorate.model.effects import VerifyProof
 from quorate.model.transaction import JOB_PROOF_BYTES_MAX, ProofFiles
 from quorate.model.units import Digest
-from quorate.node.blob_fetcher import FetchLimits
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.transfers.blob_fetcher import FetchLimits
 
 AT_ONCE = 2
 """The other threads of the node stay free for its disk."""

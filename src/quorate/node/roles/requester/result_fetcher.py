@@ -27,15 +27,15 @@ from quorate.model.job_parts.dataset import SEALED_CHUNK_BYTES, ChunkList
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.serialization.codec import decode
 from quorate.model.units import DAY_MS, HOUR_MS, MIB, Digest, NodeId
-from quorate.node.bandwidth import bandwidth_of
-from quorate.node.data_set_store import FETCHED_DAYS, KeepTerms
-from quorate.node.kept_results import name_release, name_spare
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, WantedSet
 from quorate.node.roles.requester.retention import RESULT_DAYS
-from quorate.node.rows import pack, unpack
-from quorate.node.timers import set_within
+from quorate.node.transfers.bandwidth import bandwidth_of
+from quorate.node.transfers.data_set_store import FETCHED_DAYS, KeepTerms
+from quorate.node.transfers.kept_results import name_release, name_spare
 from quorate.ports import Row
 
 log = logging.getLogger("quorate.node")

@@ -12,10 +12,10 @@ from quorate.errors import NoNetwork
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.requester.state import JobState
 from quorate.model.units import Digest
+from quorate.node.loop.rows import pack
 from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.views import quoted_by
-from quorate.node.rows import pack
 from quorate.node.state_machines import Needs, RetentionRule
 
 RESULT_DAYS = 30

@@ -52,10 +52,8 @@ from quorate.model.settlement import Settlement
 from quorate.model.signing.signed_statements import Hello, Proven, Signed
 from quorate.model.transaction import Answer, AskContract, Cancel, OpenEscrow, Standing
 from quorate.model.units import Digest, JobId, Millis, NodeId
-from quorate.node.bandwidth import cap_of_results
-from quorate.node.blob_fetcher import FetchLimits
 from quorate.node.friends import Friends
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import STALL_MS, Node
 from quorate.node.plugins import ContractPlugin
 from quorate.node.role import MessageHandler, Role, RoleCondition
@@ -87,6 +85,8 @@ from quorate.node.roles.requester.result_fetcher import LargeResults
 from quorate.node.roles.requester.retention import delivered, job_retention
 from quorate.node.state_machines import MachineKind, Machines
 from quorate.node.telemetry.meters import by_stage
+from quorate.node.transfers.bandwidth import cap_of_results
+from quorate.node.transfers.blob_fetcher import FetchLimits
 
 FORWARD_PAUSE_MS = 1_000
 FORWARDED_MAX = 10_000

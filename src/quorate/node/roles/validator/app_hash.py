@@ -7,7 +7,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.ledger.beacon import DealtCoin
 from quorate.model.units import Digest, NodeId
-from quorate.node.rows import pack, unpack
+from quorate.node.loop.rows import pack, unpack
 from quorate.ports import Row, Store
 
 _ROW = ("standpoint", b"newest")

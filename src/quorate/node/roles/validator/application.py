@@ -25,12 +25,12 @@ from quorate.ledger.validator_set import VALIDATOR
 from quorate.model.nodes.consensus_port_types import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.transaction import Register
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB, NodeId
-from quorate.node.fault_log import ends_node
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.error_log import ends_node
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.roles.ledger.replica import LedgerReplica, Submissions
 from quorate.node.roles.validator.app_hash import CommittedState, Offered, agreed_hash, saved_state
 from quorate.node.roles.validator.state_sync import ArrivingSnapshot, OfferedSnapshots
-from quorate.node.rows import pack, unpack
 
 log = logging.getLogger("quorate.node")
 

@@ -11,9 +11,9 @@ from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.serialization.codec import decode
 from quorate.model.units import NodeId
 from quorate.model.validators import AskEngine, EngineAnswer
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 
 ANSWER_S = 3.0
 """The engine waits 5 s for a header, and one silent colleague must not use them up."""

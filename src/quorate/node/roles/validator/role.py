@@ -32,7 +32,7 @@ from quorate.model.signing.signed_statements import quoted
 from quorate.model.transaction import NOT_NOW, Answer
 from quorate.model.units import MIB, Millis, NodeId
 from quorate.model.validators import ENTRY_TRANSACTIONS_MAX, Endorse, SeatKeys, TakeSeat, ValidatorPulse
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import RoleCondition
 from quorate.node.roles.ledger.clock_guard import ClockGuard, silent_kernel

@@ -18,9 +18,9 @@ from quorate.crypto.digests import blob_digest
 from quorate.ledger.archive import ROW_KINDS, TILE_KIND, ignored_from_ms
 from quorate.model.nodes.consensus_port_types import SnapshotOffer
 from quorate.model.units import DIGEST_BYTES, MIB
+from quorate.node.loop.rows import NewRows, pack, unpack
 from quorate.node.roles.ledger.block_store import height_key
 from quorate.node.roles.validator.app_hash import CommittedState, Offered
-from quorate.node.rows import NewRows, pack, unpack
 from quorate.ports import Row, Store
 
 OFFER, CHUNK, STATE = "offered_snapshot", "offered_chunk", "state"

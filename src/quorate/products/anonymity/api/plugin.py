@@ -3,7 +3,7 @@
 from quorate.api.endpoints.access import REGISTRY, TENANTS
 from quorate.api.endpoints.registry import Handlers
 from quorate.api.plugin import ApiPlugin
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.products.anonymity.api import notes, tickets
 from quorate.products.anonymity.node.holder_access import HolderGate

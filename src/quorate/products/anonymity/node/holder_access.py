@@ -9,9 +9,9 @@ from quorate.model.payments.ticket import TicketTerms
 from quorate.model.units import HOUR_MS, NodeId
 from quorate.node.access.tenant_registry import Registry
 from quorate.node.access.tenant_usage import TenantUsage
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
-from quorate.node.rows import pack, unpack
 
 HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
 """Each holder opens an account, and one credit can go round without end. The rest is left to the other nodes."""

@@ -40,10 +40,10 @@ from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
-from quorate.node.ledger_client import LedgerClient, ledger_silent
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 from quorate.products.anonymity.node.holder_access import HOLDERS_AN_HOUR, HolderGate, Hourly
 
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05

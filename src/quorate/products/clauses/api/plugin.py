@@ -7,7 +7,7 @@ from quorate.api.endpoints.registry import REQUESTER, Handlers
 from quorate.api.plugin import ApiPlugin
 from quorate.home.config import NodeConfig
 from quorate.home.paths import AGENT_SOCKET, AGENTS, MAIN_AGENT
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.products.clauses.api import audits, clauses, credentials, exports, logs, policies, witnesses
 from quorate.products.clauses.api.agent_relay import RELAY, AgentRelay

@@ -14,10 +14,10 @@ from quorate.model.serialization.codec import decode, encode, type_tag, type_tag
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.ledger_client import LedgerClient, ledger_silent
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 
 TRIES = 3
 

@@ -36,10 +36,10 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest, MicroCredits
-from quorate.node.ledger_client import LedgerClient, ledger_silent
-from quorate.node.loop_turn import Asker, Turn
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 from quorate.node.plugins import ContractPlugin
 from quorate.products.contracts.node.state_retention import hold_head, hold_head_after
 

@@ -10,10 +10,10 @@ import msgspec
 from quorate.model.job import Job
 from quorate.model.settlement import Settlement
 from quorate.model.units import Digest
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.plugins import ProviderPlugin
 from quorate.node.retention.expiry_index import ExpiryIndex
-from quorate.node.rows import pack, unpack
 
 
 class PossibleHeads(msgspec.Struct, array_like=True):

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 from quorate.api.endpoints.registry import EVERY_NODE, Handlers
 from quorate.api.plugin import ApiPlugin
 from quorate.home.config import NodeConfig
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.products.services.api import endpoints, gateway_endpoints
 from quorate.products.services.api.embedded_gateway import EmbeddedGateway

@@ -17,10 +17,10 @@ from quorate.model.serialization.codec import decode
 from quorate.model.services.service_bodies import BODY_CHUNKS_MAX, AskBodyChunks, BodyChunksGiven
 from quorate.model.services.web import ChunkedBody
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
-from quorate.node.timers import set_within
+from quorate.node.peers.peer_requests import PeerRequests
 from quorate.products.services.rules.upload_rules import BATCH_MS, STALLED_MS, BodyRoom, compute_lifetime_ms
 
 AGAIN_S = 0.25

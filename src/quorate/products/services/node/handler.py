@@ -20,7 +20,7 @@ from quorate.model.services.service_api import KeyForMember, ServiceListing
 from quorate.model.services.service_receipt import RecordProof
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, NodeId
-from quorate.node.ledger_client import LedgerClient, refusal_of_move
+from quorate.node.ledger_queries.ledger_client import LedgerClient, refusal_of_move
 from quorate.node.node import Node
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.node.proxy.backend import NetworkBackend

@@ -6,7 +6,7 @@ from quorate.errors import NoNetwork
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.services.service_admin_calls import SealedCall, SealedReply
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 
 ASK_AGAIN_S = 2.0
 CALL_S = 10.0

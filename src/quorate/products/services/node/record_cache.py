@@ -15,10 +15,10 @@ from quorate.model.services.service import AskServices, ServiceChanged, ServiceN
 from quorate.model.services.service_receipt import RecordProof
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.ledger_client import ledger_silent
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_queries.ledger_client import ledger_silent
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 
 RECORDS_MAX = 1024
 _EVENT = type_tag(ServiceChanged).encode()

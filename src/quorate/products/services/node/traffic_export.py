@@ -23,7 +23,7 @@ from quorate.model.services.service_traffic import (
     TrafficShown,
 )
 from quorate.model.units import DIGEST_BYTES, MINUTE_MS, Digest, NodeId
-from quorate.node.loop_turn import in_turn
+from quorate.node.loop.loop_turn import in_turn
 from quorate.node.node import Node
 from quorate.node.telemetry.meters import Metric, format_heading, format_histogram
 from quorate.products.services.node.member_calls import MemberCalls

@@ -19,10 +19,10 @@ from quorate.model.market.request_for_offers import Ask, AskReply, BidsClosed
 from quorate.model.offer import Offer
 from quorate.model.serialization.codec import Value, decode
 from quorate.model.units import DAY_MS, Digest
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler
-from quorate.node.rows import pack, unpack
 from quorate.node.state_machines import MachineKind, Machines, RetentionRule
 
 OPEN_MAX, OPEN_OF_ONE_MAX = 4096, 512

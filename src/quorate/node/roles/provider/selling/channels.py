@@ -18,10 +18,10 @@ from quorate.model.payments.channel import ChannelOpened, Voucher
 from quorate.model.serialization.codec import decode
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler
-from quorate.node.rows import pack, unpack
 from quorate.node.state_machines import Machines
 
 STILL_WANTED_MS = 2 * PROBE_MS

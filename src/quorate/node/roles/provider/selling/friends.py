@@ -15,7 +15,7 @@ from quorate.model.offer import Offer, Prices
 from quorate.model.runs.trap import is_votable
 from quorate.model.units import NodeId
 from quorate.node.friends import Friends
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 

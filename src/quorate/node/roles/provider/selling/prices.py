@@ -15,9 +15,9 @@ from quorate.market.repricing import FINE, PRICE_MAX, PriceRule, first_tariff, f
 from quorate.model.offer import Offer, Prices
 from quorate.model.responses.provider_price_views import PriceOrder, PriceView
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, Millis
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
-from quorate.node.rows import pack, unpack
 
 ROW = ("own_offer", b"tariff")
 SAMPLE_MS = 10_000

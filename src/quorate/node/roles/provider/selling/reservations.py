@@ -20,9 +20,9 @@ from quorate.model.offer import Offer, prices_of
 from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.node.channels import ChannelSide
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
-from quorate.node.rows import pack, unpack
 
 ROWS = "booking"
 UNPAID_MS = 30_000

@@ -11,7 +11,7 @@ from quorate.market.reservations import for_nothing, stoppable
 from quorate.model.market.request_for_offers import Ask
 from quorate.model.offer import Offer
 from quorate.node.channels import ChannelSide
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.selling.bids import Answers
 from quorate.node.roles.provider.selling.friends import FriendSales

@@ -16,8 +16,8 @@ from quorate.model.job import JobCore
 from quorate.model.market.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.timers import set_within
 from quorate.verify.methods import method_of
 
 LOOK_S = 0.5

@@ -30,10 +30,10 @@ from quorate.model.offer import Offer
 from quorate.model.serialization.codec import Value, decode
 from quorate.model.transaction import Answer
 from quorate.model.units import JobId, MicroCredits, Millis
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler
-from quorate.node.rows import pack
 from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionRule
 from quorate.verify.methods import method_of
 

@@ -13,8 +13,8 @@ from quorate.model.market.discovery import REPLY_BYTES_MAX
 from quorate.model.market.request_for_offers import Ask
 from quorate.model.responses.market_views import OpenAuction
 from quorate.model.serialization.codec import decode, encode
-from quorate.node.discovery import DiscoveryReply
 from quorate.node.node import Node
+from quorate.node.peers.discovery import DiscoveryReply
 
 AUCTION = "auction"
 SHOWN_MAX = 16

@@ -27,7 +27,7 @@ from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.channels import ChannelSide
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.state_machines import Machines

@@ -12,10 +12,10 @@ from quorate.jobs.requester.timeouts import overstates_time
 from quorate.market.local_reputation import GATE, Experience, Lesson, VoteHistory, score_histories
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
-from quorate.node.rows import pack, unpack
 from quorate.verify.verdicts import count, vote_of
 
 ROWS = "experience"

@@ -28,12 +28,12 @@ from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import AskOffer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.discovery import DiscoveryReply
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
+from quorate.node.peers.discovery import DiscoveryReply
 from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
 from quorate.node.roles.requester.buying.market_state import MarketState
-from quorate.node.rows import pack, unpack
 
 OFFER_DAYS = 2
 """How long an offer stays that no job names. Providers make a new one each hour."""

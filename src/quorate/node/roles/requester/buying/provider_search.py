@@ -22,9 +22,9 @@ from quorate.model.market.discovery import KNOWN_MAX, WANTED
 from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Hello
 from quorate.model.units import Millis
-from quorate.node.discovery import DiscoveryReply
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.node.peers.discovery import DiscoveryReply
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
 

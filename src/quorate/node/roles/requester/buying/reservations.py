@@ -39,13 +39,13 @@ from quorate.model.payments.channel import AskVoucher
 from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest, Fuel, MicroCredits, Millis, NodeId
 from quorate.node.channels import ChannelSide
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.roles.requester.buying.asks import Asks
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.provider_search import Finder
-from quorate.node.rows import pack, unpack
 
 ROWS = "reservation"
 ENDED_DAYS = 30

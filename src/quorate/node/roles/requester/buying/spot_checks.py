@@ -12,11 +12,11 @@ from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
 from quorate.model.responses.views import SpotMark
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.roles.requester.buying.local_reputation import LocalReputation
-from quorate.node.rows import pack, unpack
 from quorate.verify.methods import method_of
 
 FINDINGS, RECORDS = "spot_finding", "spot_record"

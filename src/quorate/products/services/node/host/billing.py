@@ -17,7 +17,7 @@ from quorate.model.services.service_bill import BillSigned, MemberTally, PostBil
 from quorate.model.services.service_slot import SeatSignature, ServiceHead
 from quorate.model.transaction import Answer
 from quorate.model.units import HOUR_MS, Digest, Millis, NodeId
-from quorate.node.loop_turn import Asker, Turn
+from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.node.record_cache import ServiceRecords

@@ -20,7 +20,7 @@ from quorate.model.services.service_slot import (
     SignedDraftResult,
 )
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.replica import ServiceReplica
 from quorate.products.services.rules import draft_rules

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from quorate.model.services.service_reads import LEASE_MS, AskEvents, EventsShown, NumberedEvent
 from quorate.model.services.service_slot import SlotEntry, StreamEvent
 from quorate.model.units import MIB, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.products.services.rules.stream_merger import EVENT_BYTES
 
 KEPT_BYTES = MIB

@@ -8,7 +8,7 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.services.service_admin_calls import CALL_BYTES_MAX, CALL_PIECES_MAX, AskHistory, HistoryPart
 from quorate.model.services.service_slot import SLOT_MESSAGES_MAX, ServiceHead, ServiceLetter, SlotEntry
 from quorate.model.units import AMOUNT_MAX, DAY_MS, Digest
-from quorate.node.rows import pack, unpack
+from quorate.node.loop.rows import pack, unpack
 from quorate.products.services.node.host.rows import ENTRY, NAME, OWN, UNSENT, ServiceRows
 from quorate.products.services.node.host.stored_bodies import StoredBodies
 

@@ -12,7 +12,7 @@ from quorate.hosting.keys import ServiceKey, SlotKey
 from quorate.model.services.service import ServiceRecord
 from quorate.model.services.service_release import Release
 from quorate.model.services.service_slot import ServiceHead, SlotEntry
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.history import ServiceHistory
 from quorate.products.services.node.host.member_context import MemberContext

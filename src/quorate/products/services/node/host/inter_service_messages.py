@@ -19,8 +19,8 @@ from quorate.model.services.service import ServiceRecord
 from quorate.model.services.service_replication import LetterSent, MessageServed, NamedLetter
 from quorate.model.services.service_slot import SeatSignature, SlotEntry
 from quorate.model.units import DAY_MS, Digest, NodeId
-from quorate.node.loop_turn import Turn
-from quorate.node.timers import set_within
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService
 from quorate.products.services.node.host.rows import UNSENT
 from quorate.products.services.node.record_cache import ServiceRecords

@@ -8,7 +8,7 @@ from quorate.hosting.keys import SlotKey
 from quorate.model.serialization.codec import Value
 from quorate.model.services.service import ServiceRecord
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 

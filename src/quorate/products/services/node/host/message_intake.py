@@ -15,7 +15,7 @@ from quorate.model.services.service_slot import MessageOutcome, ServiceMessage, 
 from quorate.model.services.web import WebReply, sentence
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.pending_messages import FORGOTTEN_MS, WaitingMessage, WaitingMessages
 from quorate.products.services.node.host.replica import ServiceReplica

@@ -39,9 +39,9 @@ from quorate.model.services.service_reads import (
 from quorate.model.services.service_slot import SENT_BYTES_MAX, ServiceHead, SlotEntry
 from quorate.model.services.web import READ_REPLY_BYTES_MAX, READING_METHODS, WebReply, WebRequest
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.timers import set_within
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.host.event_streams import MemberStreams
 from quorate.products.services.node.host.hosted_service import HostedService

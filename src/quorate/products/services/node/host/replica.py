@@ -28,7 +28,7 @@ from quorate.model.services.service_slot import (
     SlotEntry,
 )
 from quorate.model.units import MIB, Digest, NodeId
-from quorate.node.loop_turn import Turn, Work
+from quorate.node.loop.loop_turn import Turn, Work
 from quorate.node.node import Node
 from quorate.products.services.node.host.chunk_store import ChunkStore, DraftChunks
 from quorate.products.services.node.host.history import HistoryGap, ServiceHistory

@@ -25,8 +25,8 @@ from quorate.model.services.service_slot import (
     SlotResult,
 )
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn, Work
-from quorate.node.rows import pack, unpack
+from quorate.node.loop.loop_turn import Turn, Work
+from quorate.node.loop.rows import pack, unpack
 from quorate.products.services.node.host.drafts import SlotDrafts
 from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.message_intake import MessageIntake

@@ -8,7 +8,7 @@ from itertools import takewhile
 from quorate.errors import BadSeal
 from quorate.hosting.keys import ServiceKey
 from quorate.model.units import Digest
-from quorate.node.rows import SideRows
+from quorate.node.loop.rows import SideRows
 from quorate.ports import Store
 
 RECORD = "kept_service"

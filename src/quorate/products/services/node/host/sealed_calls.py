@@ -33,7 +33,7 @@ from quorate.model.services.service_admin_calls import (
 from quorate.model.services.service_receipt import AnswerAttested, AskAttested, MemberWord
 from quorate.model.services.web import LINE_CHARACTERS_MAX, WebReply, sentence
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import in_turn
+from quorate.node.loop.loop_turn import in_turn
 from quorate.node.node import Node
 from quorate.node.organisation_caps import COMPILING, OrganisationCaps
 from quorate.products.services.node.host.hosted_service import HostedService

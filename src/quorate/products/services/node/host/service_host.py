@@ -38,13 +38,13 @@ from quorate.model.services.service_replication import (
 )
 from quorate.model.services.service_traffic import AskTraffic
 from quorate.model.units import Digest, MicroCredits, NodeId
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.loop.loop_turn import Turn, in_turn
+from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.organisation_caps import PREPARING, OrganisationCaps
 from quorate.node.package_transfer import file_range
 from quorate.node.plugins import LocalWorkers, ProviderPlugin
 from quorate.node.roles.provider.wheels import borrow_package
-from quorate.node.rows import pack, unpack
 from quorate.products.services.node.host.billing import ServiceBills
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService, MakeRunner
 from quorate.products.services.node.host.inter_service_messages import InterServiceMessages

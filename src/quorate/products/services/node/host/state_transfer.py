@@ -21,7 +21,7 @@ from quorate.model.services.service_admin_calls import CALL_PIECES_MAX, AskPiece
 from quorate.model.services.service_slot import Milestone, SlotEntry
 from quorate.model.services.web import ChunkedBody
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, NodeId
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.loop.loop_turn import Turn, in_turn
 from quorate.node.node import Node
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.host.chunk_store import ChunkStore

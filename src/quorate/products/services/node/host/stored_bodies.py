@@ -11,7 +11,7 @@ from quorate.hosting.merkle_dag import Branch
 from quorate.model.services.service_slot import MessageSlot
 from quorate.model.services.web import ChunkedBody
 from quorate.model.units import MIB
-from quorate.node.rows import pack, unpack
+from quorate.node.loop.rows import pack, unpack
 from quorate.products.services.node.host.rows import OWN, ServiceRows
 
 UNORDERED_MS = 120_000

@@ -26,7 +26,7 @@ from quorate.model.services.service_traffic import (
 )
 from quorate.model.services.web import WebReply
 from quorate.model.units import MINUTE_MS, Digest, Millis, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.host.hosted_service import HostedService
 from quorate.products.services.rules.owner_signatures import is_traffic_permit

@@ -19,7 +19,7 @@ from quorate.model.services.service_replication import MessageRefused
 from quorate.model.services.service_slot import ServiceMessage
 from quorate.model.services.web import ChunkedBody, WebReply, sentence
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop_turn import Turn, Work
+from quorate.node.loop.loop_turn import Turn, Work
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.message_intake import GATEWAYS_MAX, MessageIntake

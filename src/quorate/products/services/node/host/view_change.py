@@ -13,7 +13,7 @@ from quorate.model.services.service_replication import LeaderDoubted, VowGiven
 from quorate.model.services.service_slot import SeatSignature, SignedVow, Vow
 from quorate.model.transaction import Answer
 from quorate.model.units import HOUR_MS, NodeId
-from quorate.node.loop_turn import Asker, Turn
+from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.products.services.node.host.member_context import MemberContext
 from quorate.products.services.node.host.message_intake import MessageIntake
 from quorate.products.services.node.host.replica import ServiceReplica

@@ -15,7 +15,7 @@ from quorate.model.services.service_reads import OutlookShown
 from quorate.model.services.service_slot import ServiceMessage
 from quorate.model.services.web import WebReply, WebRequest, sentence
 from quorate.model.units import Digest
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.products.services.node.proxy.event_streams import StreamFeeds
 from quorate.products.services.node.proxy.reads import read_app

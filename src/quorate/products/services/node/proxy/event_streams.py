@@ -10,9 +10,9 @@ from quorate.model.services.service_reads import LEASE_MS, AskEvents, EventsShow
 from quorate.model.services.service_slot import StreamEvent
 from quorate.model.services.web import sentence
 from quorate.model.units import KIB, Digest, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.timers import set_within
 from quorate.products.services.node.event_ring import EventRing
 from quorate.products.services.node.proxy.upstream import Upstream
 from quorate.products.services.rules.backend import Served

@@ -23,10 +23,10 @@ from quorate.model.services.service_reads import (
 from quorate.model.services.service_replication import MessageRefused, MessageServed
 from quorate.model.services.service_traffic import ReadWithdrawn
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.loop_turn import Turn
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests, Request
-from quorate.node.timers import set_within
+from quorate.node.peers.peer_requests import PeerRequests, Request
 from quorate.products.services.rules.draft_rules import compute_call_wait_ms
 from quorate.products.services.rules.member_selection import (
     SHOWN_FOR_MS,

@@ -20,8 +20,8 @@ from quorate.model.payments.money import Holdings, MoneyOrder
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest
 from quorate.node.channels import ChannelSide
-from quorate.node.ledger_client import LedgerClient, refusal_of_move
-from quorate.node.loop_turn import Turn, in_turn
+from quorate.node.ledger_queries.ledger_client import LedgerClient, refusal_of_move
+from quorate.node.loop.loop_turn import Turn, in_turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester

@@ -14,10 +14,10 @@ from quorate.model.serialization.codec import decode, type_tag_in
 from quorate.model.settlement import Settlement
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.ledger_client import LedgerClient, ledger_silent
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 
 TRIES = 3
 HELD_MAX = 16 * PAGE_EVENTS

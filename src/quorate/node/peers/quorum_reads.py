@@ -25,11 +25,11 @@ from quorate.model.serialization.codec import decode, encode, type_tag
 from quorate.model.signing.signed_statements import Hello, Proven, Signed
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
-from quorate.node.loop_turn import Turn, Work
-from quorate.node.membership import Membership
+from quorate.node.loop.loop_turn import Turn, Work
+from quorate.node.loop.rows import own_row
+from quorate.node.loop.timers import Alarm
+from quorate.node.peers.membership import Membership
 from quorate.node.role import MessageHandler, Role
-from quorate.node.rows import own_row
-from quorate.node.timers import Alarm
 from quorate.ports import Chain, Store
 
 HANDOVER = "handover"

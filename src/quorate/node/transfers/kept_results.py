@@ -12,7 +12,7 @@ from __future__ import annotations
 from quorate.crypto.digests import digest
 from quorate.model.nodes.job_copies import COPY_DAYS
 from quorate.model.units import DAY_MS, Digest, NodeId
-from quorate.node.data_set_store import DataStore
+from quorate.node.transfers.data_set_store import DataStore
 
 
 def name_release(agreement: bytes) -> Digest:

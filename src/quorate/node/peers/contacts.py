@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.model.market.discovery import WANTED
 from quorate.model.units import Millis, NodeId
-from quorate.node.membership import Membership
+from quorate.node.peers.membership import Membership
 from quorate.ports import Transport
 
 _Nodes = frozenset[NodeId]

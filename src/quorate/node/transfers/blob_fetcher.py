@@ -16,8 +16,8 @@ from typing import Any, NamedTuple, Protocol
 
 from quorate.errors import QuorateError
 from quorate.model.units import Digest, NodeId
-from quorate.node.bandwidth import Bandwidth, pay
-from quorate.node.range_requests import PAUSE_S, PLACES, DownloadPlaces, PeerRanges
+from quorate.node.transfers.bandwidth import Bandwidth, pay
+from quorate.node.transfers.range_requests import PAUSE_S, PLACES, DownloadPlaces, PeerRanges
 from quorate.ports import Blobs, Downloads, Transport
 
 RANGE_BYTES = 1 << 20

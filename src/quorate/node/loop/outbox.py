@@ -12,8 +12,8 @@ from quorate.messaging.envelopes import EnvelopeCodec, Outgoing, body_of, eviden
 from quorate.model.serialization.codec import Value
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
-from quorate.node.fault_log import FaultLog, ends_node
-from quorate.node.loop_pacing import Pacing
+from quorate.node.loop.error_log import FaultLog, ends_node
+from quorate.node.loop.loop_pacing import Pacing
 from quorate.ports import Chain, Handler, Transport
 
 log = logging.getLogger("quorate.node")

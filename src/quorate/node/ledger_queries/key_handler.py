@@ -30,10 +30,10 @@ from quorate.model.users.key_recovery import (
     NameRecovery,
     ReplaceKeys,
 )
-from quorate.node.ledger_client import ANSWER_S, LedgerClient, ledger_silent
-from quorate.node.loop_turn import Turn
+from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_silent
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 
 LOOK_S = 0.05
 _RETRY = "check quorate node status, then try again"

@@ -12,9 +12,9 @@ from quorate.model.history.history_pin import (
     LogRootNews,
 )
 from quorate.model.units import DIGEST_BYTES
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.peer_requests import PeerRequests
 
 
 class HistoryPin:

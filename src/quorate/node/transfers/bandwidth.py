@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from quorate.execute.token_bucket import TokenBucket
 from quorate.jobs.requester.state import JobState
-from quorate.node.range_requests import PAUSE_S
+from quorate.node.transfers.range_requests import PAUSE_S
 
 BURST_S = 1.0
 

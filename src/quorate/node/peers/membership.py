@@ -27,8 +27,8 @@ from quorate.model.serialization.codec import decode, type_tag, type_tag_in
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import NodeId
 from quorate.model.users.key_recovery import KeysReplaced
-from quorate.node.loop_turn import Turn
-from quorate.node.rows import own_row
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.rows import own_row
 from quorate.ports import Store
 
 log = logging.getLogger("quorate.node")

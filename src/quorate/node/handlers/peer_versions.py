@@ -19,13 +19,13 @@ from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
 from quorate.node.governance_handler import Governance, require_carried
-from quorate.node.ledger_client import ANSWER_S, LedgerClient
-from quorate.node.loop_turn import Turn
-from quorate.node.membership import KnownMember
+from quorate.node.handlers.problem_reports import collect_problem_codes
+from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient
+from quorate.node.loop.loop_turn import Turn
+from quorate.node.loop.timers import set_within
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
-from quorate.node.problem_reports import collect_problem_codes
-from quorate.node.timers import set_within
+from quorate.node.peers.membership import KnownMember
+from quorate.node.peers.peer_requests import PeerRequests
 
 REPORT_S = 4.0
 NAMES_SHOWN = 8

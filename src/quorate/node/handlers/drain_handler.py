@@ -15,8 +15,8 @@ from quorate.model.networks.node_departure import DepartureView, Obligations, Se
 from quorate.model.payments.money import Holdings, MoneyOrder
 from quorate.model.transaction import Remove, TakeStake
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
-from quorate.node.channel_handler import ChannelHandler
-from quorate.node.ledger_client import LedgerClient
+from quorate.node.handlers.channel_handler import ChannelHandler
+from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 
 LOOK_S = 0.25

@@ -36,7 +36,7 @@ from quorate.model.job_parts.dataset import (
 )
 from quorate.model.serialization.codec import encode
 from quorate.model.units import DAY_MS, DIGEST_BYTES, Digest
-from quorate.node.rows import pack, unpack
+from quorate.node.loop.rows import pack, unpack
 from quorate.ports import Chunks, Clock, Row, Store
 
 log = logging.getLogger("quorate.node")

@@ -21,10 +21,10 @@ from quorate.model.services.service import ChangeService, OpenService
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import NOT_NOW, Answer, DepositStake, Register
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.loop_turn import Turn
-from quorate.node.membership import KnownMember
+from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
-from quorate.node.peer_requests import PeerRequests
+from quorate.node.peers.membership import KnownMember
+from quorate.node.peers.peer_requests import PeerRequests
 
 ANSWER_S = 25.0
 _ID = re.compile(r"[0-9a-fA-F]{64}")

@@ -11,9 +11,9 @@ from typing import Generic, Protocol
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.serialization.codec import V, Value, decode
 from quorate.model.units import NodeId
-from quorate.node.loop_turn import Turn, Work
+from quorate.node.loop.loop_turn import Turn, Work
+from quorate.node.loop.timers import set_within
 from quorate.node.role import MessageHandler
-from quorate.node.timers import set_within
 from quorate.ports import Chain
 
 

@@ -15,7 +15,7 @@ from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
 from quorate.model.nodes.node_problems import PROBLEM_KINDS, NodeProblem
 from quorate.model.responses.views import NO_STAKE, LedgerView, NodeView, ValidatorView
 from quorate.node.ledger_copies.keeper import Keeper
-from quorate.node.loop_turn import in_turn
+from quorate.node.loop.loop_turn import in_turn
 from quorate.node.node import Node
 from quorate.node.roles.sequencer import Sequencer
 

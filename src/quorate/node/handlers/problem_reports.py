@@ -12,7 +12,7 @@ import logging
 from quorate.market.offer_search import Ring
 from quorate.model.nodes.node_problems import PROBLEM_KINDS, NodeProblem, select_unreported
 from quorate.model.units import NodeId
-from quorate.node.health import list_problems
+from quorate.node.handlers.health import list_problems
 from quorate.node.node import Node
 
 log = logging.getLogger("quorate.node")

@@ -14,8 +14,8 @@ from quorate.model.serialization.codec import Value
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.fault_log import FaultLog, ends_node
-from quorate.node.timers import TimerKey
+from quorate.node.loop.error_log import FaultLog, ends_node
+from quorate.node.loop.timers import TimerKey
 
 K = TypeVar("K")
 V = TypeVar("V")

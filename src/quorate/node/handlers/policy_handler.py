@@ -13,7 +13,7 @@ from quorate.model.responses.policy_views import PolicyList, PolicyView
 from quorate.model.submission import Await
 from quorate.model.units import JobId
 from quorate.node.access.log import AccessLog
-from quorate.node.loop_turn import in_turn
+from quorate.node.loop.loop_turn import in_turn
 from quorate.node.node import Node
 from quorate.node.policies import ROW, reader_facts
 from quorate.node.roles.requester.job_handler import JobHandler

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from quorate.market.offer_search import topic
 from quorate.model.units import Millis, NodeId
-from quorate.node.membership import Membership
+from quorate.node.peers.membership import Membership
 from quorate.ports import Transport
 
 ANSWER_WAIT_MS = Millis(1_000)

@@ -1,0 +1,1 @@
+"""The handlers that span a node's roles: health, versions, draining, policies and payment channels."""

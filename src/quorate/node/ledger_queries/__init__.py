@@ -1,0 +1,1 @@
+"""How every node reads from the ledger and submits its users' transactions."""

@@ -1,0 +1,1 @@
+"""Downloads and stores blobs, data sets and large results."""
