@@ -11,8 +11,8 @@ from tests.support.network import Network, running, until
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
-from quorate.ledger.snapshot import pack_snapshot, sign_head
 from quorate.ledger.state import credit_account
+from quorate.ledger.storage.snapshot import pack_snapshot, sign_head
 from quorate.node.roles.ledger.block_store import LedgerRecords
 
 

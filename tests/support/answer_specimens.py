@@ -18,7 +18,7 @@ from quorate.crypto.batch import sign_bodies
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, node_id
-from quorate.ledger.event_log import event_leaf
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.protocols import NEWEST
 from quorate.model.serialization.codec import Value, encode, type_tag

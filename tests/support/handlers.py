@@ -31,7 +31,7 @@ from quorate.execute.kind import guest_of
 from quorate.jobs.explain import explain
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState, Round, Slot, Wrap, note, with_round
-from quorate.ledger.event_log import Journal
+from quorate.ledger.storage.event_log import Journal
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec
 from quorate.messaging.evidence_verifier import Directory

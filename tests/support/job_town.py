@@ -32,10 +32,10 @@ from quorate.jobs.requester.receipt import build_receipt as concluded
 from quorate.jobs.requester.state import CancelAsked, JobEvent, JobState, Matched, Opened, Stored, Tick, Wrap, Wrapped
 from quorate.jobs.requester.statements import list_own_statements
 from quorate.ledger.blocks import Reply, build_next_context, produce_block
-from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.reputation import get_score
 from quorate.ledger.state import State
+from quorate.ledger.storage.event_log import Journal
 from quorate.ledger.transactions import read_transaction
 from quorate.market.matching import Match, MatchRequest, Scores, match
 from quorate.market.offer_book import Book

@@ -8,7 +8,7 @@ import msgspec
 from tests.support.ledger_world import Claim, Deal, World
 
 from quorate.ledger.blocks import Reply
-from quorate.ledger.jury import preview_dispute
+from quorate.ledger.penalties.jury import preview_dispute
 from quorate.market.juries import without_wishes
 from quorate.model.agreement import EscrowOpened
 from quorate.model.dispute import Case

@@ -15,7 +15,7 @@ from quorate.crypto.signing import Identity
 from quorate.crypto.wrapping import SealKey
 from quorate.hosting.keys import SlotKey
 from quorate.ledger import invariants
-from quorate.ledger.services import service_id
+from quorate.ledger.hosting.services import service_id
 from quorate.model.offer import HostingOffer
 from quorate.model.serialization.codec import Value
 from quorate.model.services.service import ChangeService, NameLeader, OpenService, ServiceRecord, ServiceTerms

@@ -11,7 +11,7 @@ from tests.support.ledger_world import World, seeded
 from quorate.crypto import blind_rsa
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
-from quorate.ledger.tickets import ticket_message
+from quorate.ledger.anonymity.tickets import ticket_message
 from quorate.messaging.signed_transactions import nameless_account
 from quorate.model.payments.ticket import (
     AMOUNTS_MICRO,

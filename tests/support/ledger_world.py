@@ -21,16 +21,16 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import blob_digest, digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
-from quorate.ledger.archive import Archive, encode_rows, evict_rows
 from quorate.ledger.ballots import JudgedTerms, Verify
 from quorate.ledger.blocks import Block, Produced, Reply, build_next_context, encode_block, produce_block, replay_blocks
-from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.immutable_map import Table
 from quorate.ledger.reputation import get_score
 from quorate.ledger.rule import AuthenticatedTx
-from quorate.ledger.snapshot import load_snapshot, pack_snapshot, read_head, sign_head
 from quorate.ledger.state import State
+from quorate.ledger.storage.archive import Archive, encode_rows, evict_rows
+from quorate.ledger.storage.event_log import Journal
+from quorate.ledger.storage.snapshot import load_snapshot, pack_snapshot, read_head, sign_head
 from quorate.ledger.transactions import read_transaction
 from quorate.market.pricing import price_at_most, term_ms_least
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry

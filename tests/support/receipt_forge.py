@@ -15,7 +15,7 @@ from tests.support.values import TRUST, quorum, rerun
 
 from quorate.crypto import merkle
 from quorate.crypto.signing import Identity, node_id
-from quorate.ledger.event_log import event_leaf
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt, RoundRecord
 from quorate.model.serialization.codec import Value, decode, encode

@@ -10,7 +10,7 @@ from tests.support.ledger_calls import Calls
 from tests.support.ledger_world import World
 
 from quorate.crypto.digests import blob_digest
-from quorate.ledger.snapshot import pack_snapshot
+from quorate.ledger.storage.snapshot import pack_snapshot
 from quorate.model.protocols import NEWEST
 from quorate.model.transaction import CallRoll, Expire
 

@@ -18,11 +18,11 @@ from quorate import Job, errors
 from quorate.cli.jobs.run_summary import announce
 from quorate.client.draft import Draft
 from quorate.client.submission import disputes
-from quorate.ledger import escrow
+from quorate.ledger.escrows import escrow
+from quorate.ledger.penalties.sureties import free_stake_micro
 from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import with_account
 from quorate.ledger.status_codes import Refusal
-from quorate.ledger.sureties import free_stake_micro
 from quorate.market import matching
 from quorate.market.juries import copy_fault
 from quorate.market.pricing import spend_at_most

@@ -14,7 +14,7 @@ from quorate.crypto import merkle
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
-from quorate.ledger.event_log import event_leaf
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.model.history.history_pin import AskLogRoot
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt

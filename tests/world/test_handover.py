@@ -17,7 +17,7 @@ from quorate.client.drafting.defaults import QUORUM
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN, last_era
 from quorate.crypto.digests import value_digest
 from quorate.errors import PolicyRefused
-from quorate.ledger.sequencer_handover import build_first_validators
+from quorate.ledger.membership.sequencer_handover import build_first_validators
 from quorate.model.outcome import Receipt
 from quorate.model.responses.governance_views import AppointmentOrder
 from quorate.model.responses.upgrade_views import UpgradeOrder

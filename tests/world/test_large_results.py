@@ -13,8 +13,8 @@ from tests.world.test_upgrades import releases
 from tests.world.world import World, play
 
 from quorate import errors
+from quorate.ledger.escrows.result_parts import add_result_part, find_undelivered_results, is_awaited
 from quorate.ledger.rate_limits import RESULT_PARTS
-from quorate.ledger.result_parts import add_result_part, find_undelivered_results, is_awaited
 from quorate.ledger.state import Upload, with_account
 from quorate.ledger.status_codes import Refusal
 from quorate.model.network import NEW_NETWORK_LIMITS

@@ -21,11 +21,11 @@ from tests.world.world import Habits, World, play
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import WorldError
-from quorate.ledger import snapshot
-from quorate.ledger.archive import ROW_KINDS
 from quorate.ledger.blocks import Block
-from quorate.ledger.snapshot import pack_snapshot, sign_head
 from quorate.ledger.state import credit_account
+from quorate.ledger.storage import snapshot
+from quorate.ledger.storage.archive import ROW_KINDS
+from quorate.ledger.storage.snapshot import pack_snapshot, sign_head
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.serialization.codec import decode
 from quorate.model.transaction import OpenEscrow

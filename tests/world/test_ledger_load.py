@@ -18,7 +18,7 @@ from tests.world.test_ledger_history import FORGETFUL
 from tests.world.world import World, play
 
 from quorate.crypto.digests import digest
-from quorate.ledger.deposits import FLAT_KIB, compute_fee_micro
+from quorate.ledger.escrows.deposits import FLAT_KIB, compute_fee_micro
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import MicroCredits, Millis, NodeId

@@ -22,7 +22,8 @@ from quorate.jobs.member import lease
 from quorate.jobs.member.state import LeaseState
 from quorate.jobs.requester import endings, lifecycle, rounds
 from quorate.jobs.requester.state import JobState
-from quorate.ledger import escrow_close, payouts
+from quorate.ledger import payouts
+from quorate.ledger.escrows import escrow_close
 from quorate.model.effects import Run
 from quorate.node.disk_space import Disk
 from quorate.verify import verdicts

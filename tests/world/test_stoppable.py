@@ -12,7 +12,7 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.errors import ContradictoryOptions, InvalidField, JobStopped, NoDeal
-from quorate.ledger.jury import preview_dispute
+from quorate.ledger.penalties.jury import preview_dispute
 from quorate.model.demands import Proof
 from quorate.receipt.verify import check
 

@@ -20,7 +20,7 @@ from quorate.client import draw_verifier
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSeal, PolicyRefused, SessionFailed
 from quorate.jobs.requester.state import Matched
-from quorate.ledger import escrow
+from quorate.ledger.escrows import escrow
 from quorate.ledger.status_codes import refuse_if
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.serialization.codec import encode

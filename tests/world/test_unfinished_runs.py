@@ -17,7 +17,7 @@ from quorate import Job, ResourceLimits
 from quorate.execute.engine import Glimpse
 from quorate.jobs.member import lease
 from quorate.jobs.member.forced_rounds import FORCE_AFTER_MS
-from quorate.ledger.use_reports import CUT_NOTE
+from quorate.ledger.escrows.use_reports import CUT_NOTE
 from quorate.model.assignment import CancelOrder
 from quorate.model.claim import RoundClose
 from quorate.model.effects import Bill, Effect, Post, Send

@@ -15,7 +15,7 @@ from quorate.errors import AboveCap, ConsumerTooSmall, ContradictoryOptions, Fix
 from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import require_returnable_output
 from quorate.jobs.preemption import require_preemptible_options
-from quorate.ledger.jury import find_jury_obstacle
+from quorate.ledger.penalties.jury import find_jury_obstacle
 from quorate.market.amount_formatting import in_credits
 from quorate.market.juries import undisclosed
 from quorate.market.matching import term_ms

@@ -16,7 +16,7 @@ from quorate.execute.kinds import kind_of
 from quorate.jobs.admission import require_compatible_options
 from quorate.jobs.preemption import list_preemptible_prices
 from quorate.jobs.risk import estimate_risk
-from quorate.ledger.jury import find_jury_obstacle
+from quorate.ledger.penalties.jury import find_jury_obstacle
 from quorate.market.bonds import BOND_PER_PAY, fees_micro, surety_micro
 from quorate.market.juries import jury_proof
 from quorate.market.matching import Match, MatchRequest, NoMatch

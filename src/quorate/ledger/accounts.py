@@ -8,6 +8,7 @@ from quorate.errors import PeerError
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.ballots import check_signatures
 from quorate.ledger.expiry import release_due_funds
+from quorate.ledger.penalties.uptime_penalties import describe_uptime
 from quorate.ledger.rate_limits import MOVES, OFFERS, consume_quota
 from quorate.ledger.reputation import get_score
 from quorate.ledger.rule import BlockContext, Done, Incoming
@@ -15,7 +16,6 @@ from quorate.ledger.stakes import list_hosted_services, start_unbonding
 from quorate.ledger.state import NO_UPTIME, RETAIN_MS, State, credit_account, replace, with_account, withdraw_offers
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.treasury import credit_treasury, is_common_treasury
-from quorate.ledger.uptime_penalties import describe_uptime
 from quorate.model.network_membership import UNINVITED
 from quorate.model.offer import Offer
 from quorate.model.payments.money import MACHINES_MAX, Earnings, Holdings

@@ -21,9 +21,13 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.ledger import cohort_draw, escrow, escrow_close, services, uptime_penalties, validator_changes
+from quorate.ledger.anonymity.shielded_payouts import shield_payouts
 from quorate.ledger.ballots import Verify
+from quorate.ledger.escrows import cohort_draw, escrow, escrow_close
 from quorate.ledger.expiry import advance_state
+from quorate.ledger.hosting import services
+from quorate.ledger.membership import validator_changes
+from quorate.ledger.penalties import uptime_penalties
 from quorate.ledger.rate_limits import (
     FALSE_NOTES,
     REFUSALS,
@@ -34,7 +38,6 @@ from quorate.ledger.rate_limits import (
 )
 from quorate.ledger.rewards import distribute_rewards
 from quorate.ledger.rule import AuthenticatedTx, BlockContext, Done, Incoming
-from quorate.ledger.shielded_payouts import shield_payouts
 from quorate.ledger.state import RETAIN_MS, Answered, State, Told, replace, with_escrow
 from quorate.ledger.status_codes import NOT_YET, Refusal, Status
 from quorate.ledger.transactions import TRANSACTIONS

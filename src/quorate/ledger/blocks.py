@@ -21,16 +21,16 @@ import msgspec
 
 from quorate.errors import MalformedBytes
 from quorate.ledger.apply import Applied, Begun, apply, begin_block
-from quorate.ledger.archive import Archive, Final, evict_rows, find_final_rows
 from quorate.ledger.ballots import Verify
-from quorate.ledger.event_log import Journal
+from quorate.ledger.escrows.result_parts import is_awaited
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.result_parts import is_awaited
+from quorate.ledger.membership.validator_changes import review_validators
 from quorate.ledger.rule import AuthenticatedTx, BlockContext, Judge, verify_at_once
 from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import State
+from quorate.ledger.storage.archive import Archive, Final, evict_rows, find_final_rows
+from quorate.ledger.storage.event_log import Journal
 from quorate.ledger.transactions import read_transaction
-from quorate.ledger.validator_changes import review_validators
 from quorate.model.agreement import EscrowOpened
 from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.network import Checkpoint, Genesis

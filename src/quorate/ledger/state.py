@@ -50,7 +50,7 @@ NEVER_MS = 1 << 62
 
 
 class UptimeRecord(msgspec.Struct, frozen=True):
-    """A promise of uptime (`ledger.uptime_penalties`). Hours are numbered by `State.active_hours`. Those before
+    """A promise of uptime (`ledger.penalties.uptime_penalties`). Hours are numbered by `State.active_hours`. Those before
     `counted` are worked out, and the last offer covers those before `covered`. `allowance` is in thousandths of an
     hour."""
 
@@ -73,14 +73,14 @@ class AnchorRecord(msgspec.Struct, frozen=True):
 
 
 class Surety(msgspec.Struct, frozen=True):
-    """Stake that backs the named bonds of jobs until a full hour (`ledger.sureties`)."""
+    """Stake that backs the named bonds of jobs until a full hour (`ledger.penalties.sureties`)."""
 
     amount_micro: int
     until_ms: int
 
 
 class Upload(msgspec.Struct, frozen=True):
-    """What a member has posted of a large result (`ledger.result_parts`), and when it last did."""
+    """What a member has posted of a large result (`ledger.escrows.result_parts`), and when it last did."""
 
     agreement: Digest
     parts: tuple[bytes, ...]
@@ -88,7 +88,7 @@ class Upload(msgspec.Struct, frozen=True):
 
 
 class PayoutOrder(msgspec.Struct, frozen=True):
-    """An account's earnings go into notes of `amount_micro` with this `leaf` (`ledger.shielded_payouts`). `due_micro`
+    """An account's earnings go into notes of `amount_micro` with this `leaf` (`ledger.anonymity.shielded_payouts`). `due_micro`
     counts the earnings that are in no note yet. It holds no money: they are in the balance."""
 
     amount_micro: MicroCredits
@@ -216,7 +216,7 @@ class UseReports(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Deposit(msgspec.Struct, frozen=True):
-    """What an account has put up for its load on the ledger in one job (`ledger.deposits`), from its balance and from
+    """What an account has put up for its load on the ledger in one job (`ledger.escrows.deposits`), from its balance and from
     its stake. Of `posted_kib`, whole results and proofs are `needed_kib`, and its last upload has `unfinished_kib`.
     `is_early`: it forced a round before the requester can have stalled."""
 
@@ -463,7 +463,7 @@ class ServiceRow(msgspec.Struct, frozen=True):
 
 
 class Past(Protocol):
-    """The archive of rows that are no longer in memory (`ledger.archive`)."""
+    """The archive of rows that are no longer in memory (`ledger.storage.archive`)."""
 
     def over(self, state: State, below: int) -> State:
         """Return the state, with its tables also reading the archived rows of blocks below height `below`."""

@@ -10,30 +10,19 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from quorate.crypto.digests import body_digest
 from quorate.errors import MalformedBytes
-from quorate.ledger import (
-    accounts,
-    anchors,
-    channels,
-    contract_panels,
-    contracts,
-    escrow,
-    escrow_close,
-    forced_rounds,
+from quorate.ledger import accounts, anchors, channels, contract_panels, contracts
+from quorate.ledger.anonymity import notes, shielded_payouts, tickets
+from quorate.ledger.escrows import escrow, escrow_close, forced_rounds, liveness_challenges, proofs
+from quorate.ledger.hosting import service_bills, services
+from quorate.ledger.membership import (
     governance,
     key_recovery,
-    liveness_challenges,
-    notes,
-    proofs,
     registry,
     sequencer_handover,
-    service_bills,
-    services,
-    shielded_payouts,
-    slashing,
-    tickets,
     upgrades,
     validator_changes,
 )
+from quorate.ledger.penalties import slashing
 from quorate.ledger.rule import AuthenticatedTx, Done, Incoming
 from quorate.ledger.state import State
 from quorate.model import transaction

@@ -1,4 +1,4 @@
-"""The validator set in the ledger's state. `ledger.validator_changes` has the rules that change it."""
+"""The validator set in the ledger's state. `ledger.membership.validator_changes` has the rules that change it."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint
 from quorate.crypto.merkle import KnownNodes, top, verify_known
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import WrongKey
-from quorate.ledger.event_log import event_leaf
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.model.network import Checkpoint
 from quorate.model.signing.identity import KeyBundle

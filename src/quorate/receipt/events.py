@@ -9,7 +9,7 @@ from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import ValidatorHistory, agreed_checkpoint, last_era
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
-from quorate.ledger.event_log import event_leaf
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.model.network import Checkpoint, Genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.serialization.codec import V, decode

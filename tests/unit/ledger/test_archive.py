@@ -8,9 +8,9 @@ from tests.support.ledger_world import BOND, Claim, Deal, World
 
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.blocks import replay_blocks
-from quorate.ledger.event_log import TILE_NODES, Journal
 from quorate.ledger.invariants import check
 from quorate.ledger.state import RETAIN_MS
+from quorate.ledger.storage.event_log import TILE_NODES, Journal
 from quorate.model.transaction import Equivocation, Settle, TransferCredits
 from quorate.model.units import HOUR_MS
 

@@ -19,8 +19,8 @@ from quorate.ledger.blocks import (
     replay_blocks,
     split_into_batches,
 )
-from quorate.ledger.event_log import event_leaf
 from quorate.ledger.signature_checks import Signers
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.ledger.transactions import read_transaction
 from quorate.model.agreement import EscrowOpened
 from quorate.model.serialization.codec import decode, encode

@@ -23,7 +23,7 @@ from quorate.crypto.signing import Identity
 from quorate.ledger.blocks import build_next_context, produce_block
 from quorate.ledger.contract_panels import is_redraw_due
 from quorate.ledger.invariants import check, held_micro
-from quorate.ledger.jury import preview_dispute
+from quorate.ledger.penalties.jury import preview_dispute
 from quorate.model.agreement import EscrowOpened
 from quorate.model.demands import Proof
 from quorate.model.dispute import Case

@@ -11,11 +11,12 @@ from tests.support.ledger_world import BOND, WINDOWS, Claim, Deal, World
 from tests.support.proved_jobs import other_result
 
 from quorate.crypto.digests import blob_digest, digest
-from quorate.ledger import deposits, state
+from quorate.ledger import state
+from quorate.ledger.escrows import deposits
 from quorate.ledger.invariants import check
 from quorate.ledger.rate_limits import RESULT_PARTS, WAIVED_KIB, consume_quota
-from quorate.ledger.snapshot import pack_snapshot, unpack_snapshot
 from quorate.ledger.stakes import start_unbonding
+from quorate.ledger.storage.snapshot import pack_snapshot, unpack_snapshot
 from quorate.model.payments.money import WHY
 from quorate.model.transaction import RESULT_PART_BYTES, CloseForced, Equivocation, PostResultPart, Remove
 from quorate.model.units import KIB, MIB, NodeId

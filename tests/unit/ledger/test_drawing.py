@@ -14,10 +14,10 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.merkle import verify
 from quorate.errors import MalformedBytes
 from quorate.ledger.blocks import Block, Overdue, replay_blocks
-from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS
-from quorate.ledger.event_log import event_leaf
+from quorate.ledger.escrows.cohort_draw import NEXT_BLOCK_DRAWS
 from quorate.ledger.invariants import check
 from quorate.ledger.signature_checks import Signers
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.history.ledger_events import PanelDrawn
 from quorate.model.serialization.codec import Value, decode, encode

@@ -7,10 +7,10 @@ from tests.support.ledger_world import BALANCE, BOND, LIMITS, Deal, World
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.merkle import verify
-from quorate.ledger.event_log import event_leaf
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import check
 from quorate.ledger.state import RETAIN_MS
+from quorate.ledger.storage.event_log import event_leaf
 from quorate.market.pricing import escrow_micro
 from quorate.model.agreement import EscrowOpened
 from quorate.model.demands import OWN_SEQUENCER, Proof

@@ -10,8 +10,8 @@ from tests.support.ledger_members import admission, appointment, approval, fresh
 from tests.support.ledger_world import BALANCE, LENT, POCKET, World, seeded
 
 from quorate.crypto.signing import Identity
-from quorate.ledger import governance, registry, upgrades
 from quorate.ledger.invariants import check
+from quorate.ledger.membership import governance, registry, upgrades
 from quorate.model import protocols
 from quorate.model.networks.governance import PROPOSAL_MS, TREASURY, InvitationTerms, NameDesk, TreasuryPayment
 from quorate.model.networks.upgrade import Upgrade

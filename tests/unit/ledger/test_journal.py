@@ -6,7 +6,7 @@ import pytest
 
 from quorate.crypto import merkle
 from quorate.errors import BadSignature, InvalidField
-from quorate.ledger.event_log import EMPTY_ROOT, Journal, event_leaf
+from quorate.ledger.storage.event_log import EMPTY_ROOT, Journal, event_leaf
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from quorate.execute.kinds import agreed_engine
 from quorate.ledger.blocks import build_next_context, produce_block
 from quorate.ledger.contract_panels import is_redraw_due
 from quorate.ledger.invariants import check
-from quorate.ledger.jury import find_jury_obstacle, preview_dispute
+from quorate.ledger.penalties.jury import find_jury_obstacle, preview_dispute
 from quorate.ledger.reputation import update_scores
 from quorate.ledger.state import RETAIN_MS, with_account
 from quorate.market.juries import without_wishes

@@ -13,8 +13,8 @@ from quorate.client.recovery.secret_shares import replacing_order
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature
 from quorate.ledger.consensus_entries import EntryReader, encode_entry
+from quorate.ledger.hosting.services import build_service_event
 from quorate.ledger.invariants import check
-from quorate.ledger.services import build_service_event
 from quorate.ledger.state import RETAIN_MS, with_account
 from quorate.messaging.signed_transactions import nameless_account, signed_order
 from quorate.model.serialization.codec import encode

@@ -16,7 +16,7 @@ from tests.support.ledger_tickets import Booth
 from tests.support.ledger_world import BALANCE, BOND, World
 from tests.support.values import made
 
-from quorate.ledger.notes import NOTE_FEE_MICRO
+from quorate.ledger.anonymity.notes import NOTE_FEE_MICRO
 from quorate.ledger.state import with_account
 from quorate.market.pricing import escrow_micro, spend_at_most, storage_price
 from quorate.model.networks.governance import TreasuryPayment

@@ -14,9 +14,10 @@ from tests.support.values import made
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.hosting.head_chain import build_first_head, compute_milestone
 from quorate.hosting.money import has_lapsed
-from quorate.ledger import invariants, service_hosts
+from quorate.ledger import invariants
+from quorate.ledger.hosting import service_hosts
+from quorate.ledger.hosting.services import build_service_event, find_services
 from quorate.ledger.obligations import list_obligations
-from quorate.ledger.services import build_service_event, find_services
 from quorate.ledger.state import with_account
 from quorate.model.networks.node_departure import AskObligations
 from quorate.model.serialization.codec import encode

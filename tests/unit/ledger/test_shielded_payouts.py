@@ -14,11 +14,12 @@ from tests.support.ledger_services import Hosted, host
 from tests.support.ledger_world import BALANCE, World
 
 from quorate.crypto.digests import value_digest
-from quorate.ledger import invariants, shielded_payouts
-from quorate.ledger.notes import get_newest_event
-from quorate.ledger.snapshot import pack_snapshot
+from quorate.ledger import invariants
+from quorate.ledger.anonymity import shielded_payouts
+from quorate.ledger.anonymity.notes import get_newest_event
 from quorate.ledger.state import credit_account
 from quorate.ledger.status_codes import Status
+from quorate.ledger.storage.snapshot import pack_snapshot
 from quorate.model.networks.upgrade import Upgrade
 from quorate.model.offer import prices_of
 from quorate.model.payments.note import NOTE_FEE_MICRO, ShieldPayouts

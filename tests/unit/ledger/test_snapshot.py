@@ -16,10 +16,10 @@ from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes, PeerError
 from quorate.ledger import accounts, status_codes
 from quorate.ledger.ballots import Ballots
-from quorate.ledger.event_log import TILE_NODES, Journal
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.snapshot import HEAD_BYTES_MAX, load_snapshot, pack_snapshot, read_head, sign_head
 from quorate.ledger.state import OpenWindows, State, Undrawn
+from quorate.ledger.storage.event_log import TILE_NODES, Journal
+from quorate.ledger.storage.snapshot import HEAD_BYTES_MAX, load_snapshot, pack_snapshot, read_head, sign_head
 
 
 @pytest.fixture(scope="module")

@@ -30,7 +30,7 @@ from quorate.ledger.accounts import OFFER_TERM_MS_MAX, OFFERS_MAX
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import build_next_context
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.jury import PRIVATE
+from quorate.ledger.penalties.jury import PRIVATE
 from quorate.ledger.rate_limits import REGISTRATIONS, consume_quota
 from quorate.ledger.state import Surety, with_account, with_escrow, withdraw_offers
 from quorate.ledger.status_codes import NOT_YET, PRECEDENCE, Status

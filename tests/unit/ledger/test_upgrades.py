@@ -18,8 +18,8 @@ from quorate.ledger.apply import Applied, apply
 from quorate.ledger.blocks import build_checkpoint, build_next_context
 from quorate.ledger.consensus_entries import EntryReader, encode_entry
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.snapshot import pack_snapshot
 from quorate.ledger.state import State
+from quorate.ledger.storage.snapshot import pack_snapshot
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import body_of
 from quorate.model.contracts.contract import GenesisContract

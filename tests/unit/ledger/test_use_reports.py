@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tests.support.ledger_world import LIMITS, TIMEOUTS, Deal, World, quorum
 from tests.unit.ledger.test_cancel import close, ended
 
-from quorate.ledger import use_reports
+from quorate.ledger.escrows import use_reports
 from quorate.market.unfinished_runs import within_others
 from quorate.model.agreement import EscrowOpened
 from quorate.model.runs.run_use import ReportUse, RunUse

@@ -15,12 +15,12 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, InvalidField
 from quorate.ledger.blocks import build_next_context, produce_block
-from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
+from quorate.ledger.membership.validator_changes import review_validators, slash_offenders
 from quorate.ledger.signature_checks import Signers
 from quorate.ledger.state import with_account
+from quorate.ledger.storage.event_log import Journal
 from quorate.ledger.transactions import read_transaction
-from quorate.ledger.validator_changes import review_validators, slash_offenders
 from quorate.model.nodes.consensus_port_types import Voter
 from quorate.model.serialization.codec import Value, encode, type_tag
 from quorate.model.signing.identity import Suite

@@ -24,11 +24,11 @@ SETTINGS = {
     "tests_of": {"docs/": ["tests/test_pages.py"]},
 }
 EXECUTED_BY = {
-    "src/quorate/ledger/escrow.py": ["tests/test_deleted.py", "tests/test_ledger.py"],
+    "src/quorate/ledger/escrows/escrow.py": ["tests/test_deleted.py", "tests/test_ledger.py"],
     "src/quorate/market/prices.py": ["tests/test_close.py", "tests/models/test_a.py"],
 }
 SUITE = Suite(TEXTS, {"tests/test_guard.py": 20, "tests/test_ledger.py": 4}, SETTINGS, EXECUTED_BY)
-MUTATIONS = [{"file": "src/quorate/ledger/escrow.py", "test": "tests/test_guard.py::test_it"}]
+MUTATIONS = [{"file": "src/quorate/ledger/escrows/escrow.py", "test": "tests/test_guard.py::test_it"}]
 
 
 def test_the_shards_of_this_repository_have_each_slow_file_once():
@@ -52,7 +52,7 @@ def test_a_renamed_test_cannot_drop_out_of_every_run(name):
 
 
 def test_each_changed_file_gets_its_first_test_before_any_gets_a_second():
-    changed = ["src/quorate/ledger/escrow.py", "tests/test_flow.py", "docs/guide.md"]
+    changed = ["src/quorate/ledger/escrows/escrow.py", "tests/test_flow.py", "docs/guide.md"]
     names = ["flow", "pages", "guard", "ledger"]
     related = SUITE.find_tests_of(changed, MUTATIONS)
     assert related == [f"tests/test_{name}.py" for name in names]

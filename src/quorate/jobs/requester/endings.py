@@ -44,8 +44,8 @@ from quorate.jobs.requester.timeouts import (
     name_running_timeout,
     phase_deadline,
 )
-from quorate.ledger.result_parts import is_large
-from quorate.ledger.use_reports import CUT_NOTE
+from quorate.ledger.escrows.result_parts import is_large
+from quorate.ledger.escrows.use_reports import CUT_NOTE
 from quorate.model.assignment import CancelAck
 from quorate.model.effects import Bill, Effect, Fetch, Post, Send
 from quorate.model.market.preemption import CAUSES, STOPPED_UNSAVED, Stopping

@@ -9,7 +9,7 @@ from __future__ import annotations
 from quorate.jobs.decoded_bodies import find_funding_protocol
 from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.jobs.requester.state import JobState, Slot
-from quorate.ledger.result_parts import is_large
+from quorate.ledger.escrows.result_parts import is_large
 from quorate.market.crash_bills import compute_repeat_ms
 from quorate.market.slot_waits import SLOT_WAIT_MS, TRANSFER_MS, compute_late_refusal_ms, keeps_waiting_members
 from quorate.model.units import HOUR_MS, Millis

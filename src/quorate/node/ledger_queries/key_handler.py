@@ -9,7 +9,7 @@ from quorate import errors
 from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import last_era
 from quorate.jobs.ledger_refusals import build_refusal_error
-from quorate.ledger.key_recovery import check_order
+from quorate.ledger.membership.key_recovery import check_order
 from quorate.ledger.status_codes import Refusal, Status
 from quorate.ledger.transactions import read_transaction
 from quorate.messaging.envelopes import Message

@@ -16,7 +16,7 @@ from typing import NamedTuple, get_args
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.signing import node_id
 from quorate.errors import InvalidField, NotAMember
-from quorate.ledger.member_changes import MemberChange
+from quorate.ledger.membership.member_changes import MemberChange
 from quorate.messaging.envelopes import EnvelopeCodec, Message
 from quorate.model.network import Genesis
 from quorate.model.network_membership import ID_DIGITS_MIN, AskMembers, Joined, MemberNews, Removed

@@ -18,8 +18,8 @@ from quorate.errors import BadSignature, PolicyRefused, QuorateError
 from quorate.jobs.ledger_refusals import build_refusal_error
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import Overdue, build_next_context, produce_block, split_into_batches
+from quorate.ledger.membership.sequencer_handover import build_first_validators, find_approved_handover
 from quorate.ledger.rule import AuthenticatedTx
-from quorate.ledger.sequencer_handover import build_first_validators, find_approved_handover
 from quorate.ledger.state import State
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction

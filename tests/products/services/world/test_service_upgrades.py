@@ -21,7 +21,7 @@ from quorate import errors
 from quorate.execute.allowance import Cap
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.money import RENT_UNPAID
-from quorate.ledger import service_hosts
+from quorate.ledger.hosting import service_hosts
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.services.service_admin_calls import PiecesGiven, PiecesLacking
 from quorate.model.services.service_replication import GatewayWarrant

@@ -13,11 +13,11 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, PeerError, WorldError
-from quorate.ledger.archive import Archive
-from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
-from quorate.ledger.snapshot import SnapshotHead, check_content, load_snapshot, read_head, unpack_snapshot
 from quorate.ledger.state import State
+from quorate.ledger.storage.archive import Archive
+from quorate.ledger.storage.event_log import Journal
+from quorate.ledger.storage.snapshot import SnapshotHead, check_content, load_snapshot, read_head, unpack_snapshot
 from quorate.model.network import Genesis
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import DIGEST_BYTES, MIB

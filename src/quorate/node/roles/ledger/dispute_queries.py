@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from itertools import takewhile
 
 from quorate.ledger.blocks import Logged
-from quorate.ledger.jury import preview_dispute
+from quorate.ledger.penalties.jury import preview_dispute
 from quorate.ledger.reputation import SCORING
 from quorate.ledger.state import State
 from quorate.messaging.envelopes import Message

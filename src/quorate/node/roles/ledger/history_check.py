@@ -11,12 +11,12 @@ import asyncio
 import contextlib
 
 from quorate.errors import DiskFull, InvalidField, PeerError, WorldError
-from quorate.ledger.archive import Archive
 from quorate.ledger.blocks import Replayed, replay_block
-from quorate.ledger.event_log import Journal
 from quorate.ledger.rule import Judge, verify_at_once
-from quorate.ledger.snapshot import SnapshotHead, content_digest, pack_snapshot
 from quorate.ledger.state import State
+from quorate.ledger.storage.archive import Archive
+from quorate.ledger.storage.event_log import Journal
+from quorate.ledger.storage.snapshot import SnapshotHead, content_digest, pack_snapshot
 from quorate.node.roles.ledger.block_store import LedgerRecords, broken, log_refused
 from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.ledger.proof_checks import Postponer, Verdicts

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from itertools import takewhile
 
 from quorate.errors import PeerError
-from quorate.ledger.archive import ROW_KINDS, ignored_from_ms
 from quorate.ledger.blocks import Block
+from quorate.ledger.storage.archive import ROW_KINDS, ignored_from_ms
 from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
 from quorate.node.loop.rows import own_row

@@ -13,10 +13,10 @@ from functools import cache
 from quorate.crypto.digests import value_digest
 from quorate.ledger.accounts import get_holdings
 from quorate.ledger.anchors import get_last_anchor
-from quorate.ledger.notes import get_newest_event, get_root_at, read_leaves
-from quorate.ledger.services import build_service_event, find_services
+from quorate.ledger.anonymity.notes import get_newest_event, get_root_at, read_leaves
+from quorate.ledger.anonymity.tickets import list_valid_funds
+from quorate.ledger.hosting.services import build_service_event, find_services
 from quorate.ledger.state import State
-from quorate.ledger.tickets import list_valid_funds
 from quorate.messaging.envelopes import Message
 from quorate.model.history.anchor import AnchorNews, AskAnchor
 from quorate.model.history.history_pin import AskLogRoot, LogRootNews

@@ -20,20 +20,20 @@ from typing import NamedTuple
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import DiskFull
-from quorate.ledger.archive import Final, encode_rows, evict_rows
 from quorate.ledger.blocks import Block, Logged, Overdue, Produced, Reply, build_checkpoint, encode_block
 from quorate.ledger.contract_panels import is_absent
 from quorate.ledger.contracts import get_contract_head
-from quorate.ledger.event_log import Journal
-from quorate.ledger.liveness_challenges import RollCalls
+from quorate.ledger.escrows.liveness_challenges import RollCalls
+from quorate.ledger.escrows.result_parts import get_uploaded_parts, split_result_and_log
 from quorate.ledger.obligations import list_obligations
+from quorate.ledger.penalties.sureties import free_stake_micro
 from quorate.ledger.reputation import get_score
-from quorate.ledger.result_parts import get_uploaded_parts, split_result_and_log
 from quorate.ledger.rule import AuthenticatedTx, ProofCheck
-from quorate.ledger.snapshot import pack_snapshot, sign_head
 from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status_codes import Status
-from quorate.ledger.sureties import free_stake_micro
+from quorate.ledger.storage.archive import Final, encode_rows, evict_rows
+from quorate.ledger.storage.event_log import Journal
+from quorate.ledger.storage.snapshot import pack_snapshot, sign_head
 from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import event_type

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.member.state import LeaseState
-from quorate.ledger.jury import find_jury_obstacle
+from quorate.ledger.penalties.jury import find_jury_obstacle
 from quorate.model.units import Digest, NodeId
 from quorate.node.retention.expiry_index import ExpiryIndex, Thing
 from quorate.privacy.tiers import tier_of

@@ -1,10 +1,10 @@
-"""Posts the large results of forced rounds to the ledger, one part at a time (`ledger.result_parts`)."""
+"""Posts the large results of forced rounds to the ledger, one part at a time (`ledger.escrows.result_parts`)."""
 
 from __future__ import annotations
 
 import asyncio
 
-from quorate.ledger.result_parts import is_large
+from quorate.ledger.escrows.result_parts import is_large
 from quorate.ledger.status_codes import Status
 from quorate.model.claim import Opening
 from quorate.model.effects import Post

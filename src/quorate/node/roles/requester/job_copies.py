@@ -29,7 +29,7 @@ from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.receipt import list_drawn_members
 from quorate.jobs.requester.state import Arrival, JobEvent, JobState, find_slot, replace
 from quorate.jobs.requester.statements import collect_reveals
-from quorate.ledger.result_parts import is_large
+from quorate.ledger.escrows.result_parts import is_large
 from quorate.messaging.envelopes import Outgoing
 from quorate.model.effects import Effect
 from quorate.model.nodes.job_copies import COPY_BYTES_MAX, COPY_DAYS, AskJobCopy, JobCopyNews, KeepJobCopy

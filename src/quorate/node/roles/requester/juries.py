@@ -17,7 +17,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import EMPTY_BLOB, body_digest, digest
 from quorate.execute.kinds import blobs_of
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
-from quorate.ledger.jury import INEXACT, LONG, PRIVATE, PROVED, STOPPABLE, find_jury_obstacle
+from quorate.ledger.penalties.jury import INEXACT, LONG, PRIVATE, PROVED, STOPPABLE, find_jury_obstacle
 from quorate.ledger.state import RETAIN_MS
 from quorate.ledger.status_codes import Status
 from quorate.market.amount_formatting import in_credits

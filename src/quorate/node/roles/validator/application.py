@@ -20,7 +20,7 @@ from quorate.ledger.beacon import Tossed, VotedBlock
 from quorate.ledger.blocks import Produced, build_next_context, produce_block
 from quorate.ledger.consensus_entries import EntryReader
 from quorate.ledger.rule import AuthenticatedTx, BlockContext
-from quorate.ledger.snapshot import pack_snapshot
+from quorate.ledger.storage.snapshot import pack_snapshot
 from quorate.ledger.validator_set import VALIDATOR
 from quorate.model.nodes.consensus_port_types import Agreed, Extension, Proposal, SnapshotOffer
 from quorate.model.transaction import Register

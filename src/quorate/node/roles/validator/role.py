@@ -21,10 +21,10 @@ from quorate.jobs.ledger_refusals import format_refusal
 from quorate.ledger.apply import apply
 from quorate.ledger.blocks import Overdue, Produced, build_next_context
 from quorate.ledger.consensus_entries import encode_entry
+from quorate.ledger.membership.validator_changes import awaits_endorsement
 from quorate.ledger.rule import AuthenticatedTx, ProofCheck
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import TRANSACTIONS, read_transaction
-from quorate.ledger.validator_changes import awaits_endorsement
 from quorate.model.effects import Post
 from quorate.model.networks.upgrade import Upgrade
 from quorate.model.serialization.codec import Value

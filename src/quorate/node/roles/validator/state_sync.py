@@ -15,7 +15,7 @@ from itertools import chain
 import msgspec
 
 from quorate.crypto.digests import blob_digest
-from quorate.ledger.archive import ROW_KINDS, TILE_KIND, ignored_from_ms
+from quorate.ledger.storage.archive import ROW_KINDS, TILE_KIND, ignored_from_ms
 from quorate.model.nodes.consensus_port_types import SnapshotOffer
 from quorate.model.units import DIGEST_BYTES, MIB
 from quorate.node.loop.rows import NewRows, pack, unpack

@@ -13,8 +13,8 @@ from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.jobs.ledger_refusals import SET_CLOCK, build_refusal_error
+from quorate.ledger.anonymity.tickets import ticket_message
 from quorate.ledger.status_codes import Status
-from quorate.ledger.tickets import ticket_message
 from quorate.ledger.transactions import read_transaction
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.envelopes import Message

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from quorate.crypto.merkle import SHA256
 from quorate.errors import BrokenLog, InvalidField, LogForked, TooLarge, UnknownBlob
-from quorate.ledger.event_log import Journal
+from quorate.ledger.storage.event_log import Journal
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.ports import Folder
 from quorate.products.clauses.audit import tiles

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from quorate.crypto.merkle import SHA256
 from quorate.errors import BrokenLog, InvalidField
-from quorate.ledger.event_log import Journal
+from quorate.ledger.storage.event_log import Journal
 
 CHECKPOINT = "checkpoint"
 WIDTH = 256

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import msgspec
 
 from quorate.errors import BrokenLog, LogForked, TooLarge
-from quorate.ledger.event_log import Journal
+from quorate.ledger.storage.event_log import Journal
 from quorate.ports import Row, Store
 from quorate.products.clauses.audit import tiles
 from quorate.products.clauses.audit.signed_checkpoints import TreeHead, checked_head

@@ -7,8 +7,8 @@ import asyncio
 
 from quorate import errors
 from quorate.access.caller import Caller
-from quorate.ledger.service_hosts import SEATS_FULL
-from quorate.ledger.services import service_id
+from quorate.ledger.hosting.service_hosts import SEATS_FULL
+from quorate.ledger.hosting.services import service_id
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.model.network_membership import UNINVITED

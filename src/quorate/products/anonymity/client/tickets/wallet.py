@@ -16,7 +16,7 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import MissingKey
 from quorate.files.keys import write_secret
-from quorate.ledger.tickets import ticket_message
+from quorate.ledger.anonymity.tickets import ticket_message
 from quorate.model.payments.ticket import BuyTicket, TicketKey, valid_until_ms
 from quorate.model.signing.identity import Suite
 from quorate.products.anonymity.client.one_time_identities import Holder, HolderFolder

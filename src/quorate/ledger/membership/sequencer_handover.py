@@ -2,7 +2,7 @@
 
     Propose and Approve, by the governors ──▶ RetireSequencer ──▶ era 1, with the sequencer as the only validator
 
-From there, validators join and leave by the rules of `ledger.validator_changes`.
+From there, validators join and leave by the rules of `ledger.membership.validator_changes`.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.ristretto import check_point
 from quorate.crypto.signing import node_id, verify
 from quorate.errors import PeerError
-from quorate.ledger.member_changes import list_open_proposals, record_member_change, update_proposal
-from quorate.ledger.registry import add_account
+from quorate.ledger.membership.member_changes import list_open_proposals, record_member_change, update_proposal
+from quorate.ledger.membership.registry import add_account
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import Account, State, replace
 from quorate.ledger.status_codes import Refusal, Status, refuse_if

@@ -9,7 +9,7 @@ message costs a member its place, and a member whose link was down has its place
 
 from __future__ import annotations
 
-from quorate.ledger.escrow_close import require_open_escrow
+from quorate.ledger.escrows.escrow_close import require_open_escrow
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import KeptEvent, State, replace, with_account
 from quorate.ledger.status_codes import Status, refuse_if

@@ -22,8 +22,8 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from quorate.errors import MalformedBytes
-from quorate.ledger.event_log import Tile
 from quorate.ledger.state import Escrow, State, Taken, replace
+from quorate.ledger.storage.event_log import Tile
 from quorate.model.agreement import EscrowOpened
 from quorate.model.serialization.codec import Value
 from quorate.model.settlement import Settlement

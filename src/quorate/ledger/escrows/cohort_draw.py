@@ -19,13 +19,13 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.ledger.ballots import build_terms
 from quorate.ledger.contract_panels import select_panel
+from quorate.ledger.hosting.services import create_service
 from quorate.ledger.immutable_map import Table
-from quorate.ledger.jury import seat_jury
+from quorate.ledger.penalties.jury import seat_jury
+from quorate.ledger.penalties.sureties import bind_sureties, find_uncovered_provider
 from quorate.ledger.rule import BlockContext, Done
-from quorate.ledger.services import create_service
 from quorate.ledger.state import Answered, Escrow, State, Undrawn, UseReports, credit_account, replace, with_escrow
 from quorate.ledger.status_codes import Refusal
-from quorate.ledger.sureties import bind_sureties, find_uncovered_provider
 from quorate.market.pricing import term_ms_least
 from quorate.model.agreement import EscrowOpened
 from quorate.model.protocols import RULES

@@ -2,7 +2,7 @@
 
     OpenService ──▶ running ◀──ChangeService──▶ stopped ──ChangeService, or 30 days──▶ ended ──the last bill──▶ refund
 
-Each change of a record is one `ServiceChanged`. `ledger.service_bills` pays the members, and `ledger.expiry` ends what
+Each change of a record is one `ServiceChanged`. `ledger.hosting.service_bills` pays the members, and `ledger.expiry` ends what
 has been without money or stopped for too long.
 """
 
@@ -19,11 +19,17 @@ from quorate.hosting.money import can_work, update_idle_time
 from quorate.hosting.view_change import compute_takeover, is_valid_vow
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.accounts import check_expiry
+from quorate.ledger.hosting.service_hosts import (
+    RESERVE_MAX,
+    draw_seats,
+    list_newcomers,
+    order_by_region,
+    order_by_reserve,
+)
+from quorate.ledger.hosting.service_payouts import pay_service_members
 from quorate.ledger.rate_limits import MOVES, TERMS, consume_quota
 from quorate.ledger.reputation import update_scores, withdraw_unbacked_offers
 from quorate.ledger.rule import BlockContext, Done, Incoming
-from quorate.ledger.service_hosts import RESERVE_MAX, draw_seats, list_newcomers, order_by_region, order_by_reserve
-from quorate.ledger.service_payouts import pay_service_members
 from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import ServiceRow, State, credit_account, replace, with_service
 from quorate.ledger.status_codes import Refusal, Status, refuse_if

@@ -10,7 +10,7 @@ import msgspec
 from quorate.crypto.digests import value_digest
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.accounts import check_expiry
-from quorate.ledger.notes import append_note
+from quorate.ledger.anonymity.notes import append_note
 from quorate.ledger.rate_limits import MOVES, consume_quota
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import PayoutOrder, State, credit_account, with_account

@@ -20,11 +20,11 @@ import msgspec
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadSignature, MalformedBytes
-from quorate.ledger.archive import Archive
-from quorate.ledger.event_log import Journal
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.immutable_map import Table
 from quorate.ledger.state import Escrow, RosterRecord, State, Undrawn, replace
+from quorate.ledger.storage.archive import Archive
+from quorate.ledger.storage.event_log import Journal
 from quorate.model.network import Genesis
 from quorate.model.protocols import require_spoken
 from quorate.model.signing.identity import KeyBundle

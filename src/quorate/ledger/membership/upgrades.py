@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from quorate.errors import PeerError
 from quorate.ledger.ballots import check_signatures
-from quorate.ledger.member_changes import list_open_proposals, record_member_change, update_proposal
+from quorate.ledger.membership.member_changes import list_open_proposals, record_member_change, update_proposal
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, replace, withdraw_offers
 from quorate.ledger.status_codes import Refusal, Status, refuse_if

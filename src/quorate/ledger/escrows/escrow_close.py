@@ -22,10 +22,12 @@ import msgspec
 
 from quorate.ledger.account_history import record_settlement
 from quorate.ledger.ballots import NOTHING, Ballots, JudgedTerms, gather_ballots, merge_ballots
-from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS
 from quorate.ledger.contract_panels import mark_panel_divided
 from quorate.ledger.contracts import apply_call_effect, compute_call_effect, find_agreed_output
-from quorate.ledger.deposits import settle_deposits
+from quorate.ledger.escrows.cohort_draw import NEXT_BLOCK_DRAWS
+from quorate.ledger.escrows.deposits import settle_deposits
+from quorate.ledger.escrows.result_parts import drop_result_parts, is_awaited, is_uploaded
+from quorate.ledger.escrows.use_reports import add_use_report, awaits_reports, pay_reported_use, stop_use_clock
 from quorate.ledger.payouts import (
     Judgement,
     SettleCause,
@@ -34,16 +36,14 @@ from quorate.ledger.payouts import (
     examine_evidence,
     judge_ballots,
 )
-from quorate.ledger.refutations import enforce_jury_verdict
+from quorate.ledger.penalties.refutations import enforce_jury_verdict
+from quorate.ledger.penalties.slashing import record_lost_bonds, slash_stake
+from quorate.ledger.penalties.sureties import release_sureties
 from quorate.ledger.reputation import update_scores
-from quorate.ledger.result_parts import drop_result_parts, is_awaited, is_uploaded
 from quorate.ledger.rewards import collect_fee
 from quorate.ledger.rule import BlockContext, Done, Incoming
-from quorate.ledger.slashing import record_lost_bonds, slash_stake
 from quorate.ledger.state import Escrow, OpenWindows, State, credit_account, with_escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.ledger.sureties import release_sureties
-from quorate.ledger.use_reports import add_use_report, awaits_reports, pay_reported_use, stop_use_clock
 from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.runs.run_use import ReportUse
 from quorate.model.settlement import Payment, ReputationEvent

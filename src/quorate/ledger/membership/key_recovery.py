@@ -14,11 +14,11 @@ from quorate.crypto.signing import verify
 from quorate.errors import PeerError
 from quorate.ledger.accounts import check_expiry
 from quorate.ledger.channels import draw_channel
-from quorate.ledger.member_changes import record_member_change
+from quorate.ledger.hosting.services import publish_owner_keys
+from quorate.ledger.membership.member_changes import record_member_change
+from quorate.ledger.membership.registry import check_keys, register_component_keys
 from quorate.ledger.rate_limits import MOVES, consume_quota
-from quorate.ledger.registry import check_keys, register_component_keys
 from quorate.ledger.rule import Done, Incoming
-from quorate.ledger.services import publish_owner_keys
 from quorate.ledger.state import Account, State, with_account
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.payments.channel import DrawChannel

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from quorate.hosting.head_chain import has_signature_quorum
 from quorate.hosting.money import ServiceUse, compute_costs
 from quorate.ledger.expiry import refund_service
+from quorate.ledger.hosting.service_payouts import pay_service_members
+from quorate.ledger.hosting.services import adjust_read_replicas, publish_service, update_record
 from quorate.ledger.rate_limits import BILLS, consume_quota
 from quorate.ledger.rule import Done, Incoming
-from quorate.ledger.service_payouts import pay_service_members
-from quorate.ledger.services import adjust_read_replicas, publish_service, update_record
 from quorate.ledger.state import ServiceRow, State
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.services.service_bill import PostBill, ServiceBill

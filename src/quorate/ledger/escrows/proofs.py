@@ -5,7 +5,7 @@ round and has its claim checked. The requester's side has a claim checked that d
 
 A check costs far more than any other transaction. So it comes after all cheap refusals, it has fixed fuel, each claim
 is checked once, and only so many claims of one provider are checked in an hour. Whoever has made it necessary pays
-for it (`ledger.deposits`).
+for it (`ledger.escrows.deposits`).
 """
 
 from __future__ import annotations
@@ -13,11 +13,18 @@ from __future__ import annotations
 import msgspec
 
 from quorate.ledger.ballots import gather_ballots, shorten_id
-from quorate.ledger.deposits import FLAT_KIB, bill_false_report, charge_fee, count_kib, hold_deposit, require_funds
+from quorate.ledger.escrows.deposits import (
+    FLAT_KIB,
+    bill_false_report,
+    charge_fee,
+    count_kib,
+    hold_deposit,
+    require_funds,
+)
+from quorate.ledger.penalties.slashing import record_lost_bonds, slash_stake
 from quorate.ledger.rate_limits import ACCUSATIONS, OWN_PROOFS, consume_quota
 from quorate.ledger.reputation import update_scores
 from quorate.ledger.rule import Done, Incoming
-from quorate.ledger.slashing import record_lost_bonds, slash_stake
 from quorate.ledger.state import Escrow, State, with_escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.history.ledger_events import Slashed

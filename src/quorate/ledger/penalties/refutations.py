@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.ledger import sureties
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.contract_panels import mark_panel_divided
+from quorate.ledger.penalties import sureties
 from quorate.ledger.reputation import apply_refutation, get_score, undo_refutation, withdraw_unbacked_offers
 from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import CaseRecord, Escrow, KeptEvent, State, credit_account, replace, with_escrow

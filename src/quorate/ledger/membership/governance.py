@@ -13,9 +13,9 @@ from msgspec.structs import astuple, replace
 
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.accounts import check_expiry
-from quorate.ledger.member_changes import list_open_proposals, set_governors, update_proposal
+from quorate.ledger.membership.member_changes import list_open_proposals, set_governors, update_proposal
+from quorate.ledger.membership.registry import end_membership, require_removable
 from quorate.ledger.rate_limits import APPROVALS, DESKS, Quota, consume_quota
-from quorate.ledger.registry import end_membership, require_removable
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, credit_account
 from quorate.ledger.status_codes import Refusal, Status, refuse_if

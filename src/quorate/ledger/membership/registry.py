@@ -10,14 +10,19 @@ import msgspec
 
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import PeerError
-from quorate.ledger.member_changes import list_open_proposals, record_member_change, set_governors, update_proposal
+from quorate.ledger.membership.member_changes import (
+    list_open_proposals,
+    record_member_change,
+    set_governors,
+    update_proposal,
+)
+from quorate.ledger.membership.validator_changes import is_indispensable
 from quorate.ledger.rate_limits import REGISTRATIONS, consume_quota
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.stakes import list_hosted_services, stake_due_ms, start_unbonding
 from quorate.ledger.state import Account, State, key_parts, replace, with_account, withdraw_offers
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.ledger.treasury import debit_treasury
-from quorate.ledger.validator_changes import is_indispensable
 from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.history.ledger_events import Registered
 from quorate.model.network_membership import DIRECT_MEMBERS_MAX, MEMBERS_MAX, UNINVITED, Joined, Removed, is_name

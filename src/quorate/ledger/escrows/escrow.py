@@ -3,10 +3,10 @@ requester's balance (message 3).
 
 The requester has signed the job with its budget, its node has signed the agreement, and each provider has signed its
 offer. The ledger checks that they fit together, so nobody has to negotiate. A job has one escrow: the same agreement
-gets the first event again, and another agreement is refused. `ledger.cohort_draw` draws the members.
+gets the first event again, and another agreement is refused. `ledger.escrows.cohort_draw` draws the members.
 
 A contract call has no roster. Its members come from the contract's panel, and the event names them. Nor has a
-jury (`ledger.jury`).
+jury (`ledger.penalties.jury`).
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, remembered_digest, value_digest
 from quorate.errors import PeerError, PolicyRefused
 from quorate.execute.kinds import agreed_engine
-from quorate.ledger import jury
 from quorate.ledger.ballots import check_signatures, read_statement
-from quorate.ledger.cohort_draw import NEXT_BLOCK_DRAWS, draw_members
 from quorate.ledger.contract_panels import build_panel_evidence, get_quorum_size, select_panel_offers
 from quorate.ledger.contracts import check_call
+from quorate.ledger.escrows.cohort_draw import NEXT_BLOCK_DRAWS, draw_members
+from quorate.ledger.penalties import jury
+from quorate.ledger.penalties.sureties import find_uncovered_provider
 from quorate.ledger.rate_limits import UNRUN_JOBS, consume_quota
 from quorate.ledger.rule import Done, Incoming, require_proof_method
 from quorate.ledger.state import AskUse, Escrow, RosterRecord, State, Surety, Taken, Undrawn, credit_account, replace
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.ledger.sureties import find_uncovered_provider
 from quorate.market.asks.buyer import wanted_of
 from quorate.market.bonds import fees_micro, paid_days, surety_micro
 from quorate.market.offer_fit import broken_terms, lacks_function

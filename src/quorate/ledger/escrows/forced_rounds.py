@@ -14,8 +14,8 @@ bond if it does not open before the end of the reveal window.
 If the ledger cannot pay for a result after the windows, the agreement stays open (`escrow_close.may_continue`), and
 members of other rounds may force theirs.
 
-A posted result replaces a DeliveryAck. One above 256 KiB comes in parts (`ledger.result_parts`). Both carry a
-deposit (`ledger.deposits`).
+A posted result replaces a DeliveryAck. One above 256 KiB comes in parts (`ledger.escrows.result_parts`). Both carry a
+deposit (`ledger.escrows.deposits`).
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from quorate.ledger.ballots import (
     merge_ballots,
     shorten_id,
 )
-from quorate.ledger.deposits import count_kib, hold_deposit, hold_early_force_deposit, hold_part_deposit
-from quorate.ledger.escrow_close import may_continue, require_open_escrow
-from quorate.ledger.result_parts import add_result_part, find_undelivered_results
+from quorate.ledger.escrows.deposits import count_kib, hold_deposit, hold_early_force_deposit, hold_part_deposit
+from quorate.ledger.escrows.escrow_close import may_continue, require_open_escrow
+from quorate.ledger.escrows.result_parts import add_result_part, find_undelivered_results
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import Escrow, OpenWindows, State, with_escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if

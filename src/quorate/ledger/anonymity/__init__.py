@@ -1,0 +1,1 @@
+"""The rules of anonymous payments: tickets and notes."""

@@ -1,0 +1,1 @@
+"""The rules of hosted services: their owners, their hosts and their bills."""
