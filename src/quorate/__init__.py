@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from typing import Any
 
     from quorate.client.blocking import Quorate, connect
+    from quorate.client.checks.enclave_reports import verify_evidence
     from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
-    from quorate.client.enclave_reports import verify_evidence
     from quorate.client.functions.decorator import job
     from quorate.client.functions.return_values import FunctionFailed
     from quorate.client.legacy_policy import FirstDemands as Policy
@@ -92,7 +92,7 @@ _PLACES = {
     "saved": "quorate.guest",
     "stopping": "quorate.guest",
     "verify_bundle": "quorate.publishing.public",
-    "verify_evidence": "quorate.client.enclave_reports",
+    "verify_evidence": "quorate.client.checks.enclave_reports",
 }
 _CLASSES = {"Job": "NewJob", "Policy": "FirstDemands"}
 """Inside the package, `Job` is the signed value and `Policy` a set of rules. So these classes have other names."""

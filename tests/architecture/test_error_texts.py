@@ -23,7 +23,7 @@ EXCEPTIONS = {
     "cli/main.py": (1, "it omits the field if the message begins with that option"),
     "cli/host_driver.py": (1, "other programs report a full disk only in the system's words"),
     "cli/ssh/installer.py": (1, "it runs alone on a host, and decodes the line of any release"),
-    "client/api_client.py": (1, "released nodes report an unknown route only in words"),
+    "client/transport/api_client.py": (1, "released nodes report an unknown route only in words"),
     "client/client.py": (1, "a provider's text must not pass for the fix of a job's detail"),
     "client/credentials/store.py": (1, "a released field of --json has the cause without its subject"),
     "errors.py": (1, "the decoder"),
@@ -37,7 +37,7 @@ DECODERS = {
     "a job's detail, or a quote's": {
         "cli/jobs/explain_output.py",
         "cli/jobs/progress.py",
-        "client/response_checks.py",
+        "client/transport/response_checks.py",
         "client/runs_api.py",
         "client/submission/preemption.py",
         "errors.py",

@@ -16,7 +16,7 @@ from tests.support.network import Network
 
 from quorate import Quorate
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import IdempotencyConflict
 from quorate.model.submission import Accepted, Submission
 

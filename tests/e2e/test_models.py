@@ -24,8 +24,8 @@ from tests.support.onnx_models import CLASSIFIER, ROW, WEIGHTS, np
 
 from quorate import Job, Quorate
 from quorate.client import client as client_module
-from quorate.client.api_client import ApiClient
 from quorate.client.client import Client
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import BadCommitment, ContradictoryOptions, JobFailed, UnknownBlob, WrongResult
 from quorate.model.job import Job as SignedJob
 from quorate.model.responses.views import JobView

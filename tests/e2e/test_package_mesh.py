@@ -28,8 +28,8 @@ from tests.support.wheels import needing
 from quorate import Draft, connect
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.package_download import from_peers
 from quorate.client.teams.tenant_join import join_tenant
+from quorate.client.transport.package_download import from_peers
 from quorate.errors import QuorateError
 from quorate.execute.native.editions import FIRST_EDITION, NEWEST_EDITION
 from quorate.execute.native.local_tools import ZSTD_WHEEL

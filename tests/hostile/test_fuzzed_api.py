@@ -13,7 +13,7 @@ from tests.world import customers
 from tests.world.world import Habits, World, play
 
 from quorate.api.products import ENDPOINTS
-from quorate.client.connection import HttpAnswer
+from quorate.client.transport.connection import HttpAnswer
 from quorate.errors import MalformedBytes
 from quorate.model.serialization.codec import decode, encode, type_tag_in
 

@@ -16,7 +16,7 @@ from tests.support.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Real
 from quorate.attestation import der
 from quorate.attestation.cca import anchor_of
 from quorate.attestation.policy import EvidencePolicy
-from quorate.client.enclave_reports import EvidenceQuestion
+from quorate.client.checks.enclave_reports import EvidenceQuestion
 from quorate.errors import EvidenceRefused, InvalidField
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error")]

@@ -19,8 +19,8 @@ from typing import Any
 from tests.support import guests
 
 import quorate
-from quorate.client.api_client import ApiClient
 from quorate.client.keys.keyring import Keyring
+from quorate.client.transport.api_client import ApiClient
 
 KEY = "one client key"
 INPUT = b"stressed"

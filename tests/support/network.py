@@ -30,9 +30,9 @@ from tests.support.ports import held
 import quorate
 from quorate import Draft, Quorate
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
 from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import Keyring
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.signing import Identity
 from quorate.home.config import load_config, load_genesis
 from quorate.model.network import SCORE_AT_START, Windows

@@ -19,13 +19,13 @@ from tests.world.computers import Computer
 
 from quorate.api import routes
 from quorate.client import client, wall_clock
-from quorate.client.api_client import ApiClient, SignInKey
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.client import Client
-from quorate.client.connection import Broken, HttpAnswer
-from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.client.keys.sealing import Parties
 from quorate.client.submission import submitter
+from quorate.client.transport.api_client import ApiClient, SignInKey
+from quorate.client.transport.connection import Broken, HttpAnswer
 from quorate.crypto.signing import Identity
 from quorate.model.network import Genesis
 

@@ -20,8 +20,8 @@ from tests.world.world import World
 from quorate.access.invitations import read_line
 from quorate.api import endpoints
 from quorate.api.endpoints import access
-from quorate.client.api_client import ApiClient
 from quorate.client.recovery.secret_shares import replacing_order
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import blob_digest
 from quorate.language.assembler import assemble
 from quorate.messaging.signed_transactions import own_registration, signed_order

@@ -10,7 +10,7 @@ import numpy as np
 from tests.world.world import World
 
 import quorate.shares as qs
-from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.crypto.signing import Identity
 from quorate.errors import OwnersMissing

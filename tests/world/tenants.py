@@ -12,10 +12,10 @@ from tests.world.world import World
 
 from quorate.access.invitations import read_line
 from quorate.api.endpoints import Endpoint
-from quorate.client.api_client import SignInKey, request_of
 from quorate.client.client import Client
-from quorate.client.connection import HttpAnswer
 from quorate.client.teams.tenant_join import ask_to_join
+from quorate.client.transport.api_client import SignInKey, request_of
+from quorate.client.transport.connection import HttpAnswer
 from quorate.crypto.signing import Identity
 from quorate.model.responses.access_views import Quotas, RoleName, SessionView
 

@@ -27,8 +27,8 @@ from quorate.api.endpoints import Endpoint
 from quorate.api.graphql.schema import root_of, schema_text
 from quorate.api.http_forms import Parameters
 from quorate.api.products import ENDPOINTS
-from quorate.client.api_client import request_of
-from quorate.client.connection import HttpAnswer
+from quorate.client.transport.api_client import request_of
+from quorate.client.transport.connection import HttpAnswer
 from quorate.model.serialization.json_form import to_plain
 
 READS = "jobs:read results:read"

@@ -13,7 +13,7 @@ from tests.world.world import World, play
 
 from quorate import Job, ResourceLimits
 from quorate.client.draft import Draft
-from quorate.client.live_log import Live
+from quorate.client.transport.live_log import Live
 from quorate.execute.engine import Glimpse, Tail
 from quorate.model.runs.live_log import TAIL_BYTES, AskLog, LogPart
 from quorate.model.units import DAY_MS, HOUR_MS, Digest, Millis, NodeId

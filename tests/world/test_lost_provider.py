@@ -11,9 +11,9 @@ from tests.world.world import World, play
 
 from quorate import Job
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import AskedLimits
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import CohortTooLarge, UnaffordableJob
 
 pytestmark = pytest.mark.slow

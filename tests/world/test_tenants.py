@@ -20,7 +20,7 @@ from quorate.api.endpoints import BlobName, JobName, NamedBlob, access, monitori
 from quorate.api.endpoints.data_sets import DataLabel, held_data, hold_data, release_data
 from quorate.api.error_codes import error_of
 from quorate.cli.jobs.job_ids import job_named
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import blob_digest
 from quorate.model.responses.access_views import Quotas, QuotaUse, TenantInvitationOrder
 from quorate.model.responses.views import Ids

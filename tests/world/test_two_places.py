@@ -16,7 +16,7 @@ from tests.support.values import NO_DEMANDS
 from tests.world.share_jobs import ANSWER, DATA, PLAN, THREE, product, state_of
 from tests.world.world import World, play
 
-from quorate.client import draw_verifier
+from quorate.client.checks import draw_verifier
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadSeal, PolicyRefused, SessionFailed
 from quorate.jobs.requester.state import Matched

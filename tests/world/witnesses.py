@@ -15,7 +15,7 @@ from tests.world.offices import ON_RAIN, Office, step
 from tests.world.world import World
 
 from quorate.api.endpoints import Endpoint
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import NoNetwork
 from quorate.model.responses.witness_views import Heard
 from quorate.policy.read import read_policy

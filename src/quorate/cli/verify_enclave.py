@@ -13,7 +13,7 @@ from quorate.cli.terminal import render
 from quorate.errors import ContradictoryOptions
 
 if TYPE_CHECKING:
-    from quorate.client.enclave_reports import EvidenceCheck, EvidenceQuestion
+    from quorate.client.checks.enclave_reports import EvidenceCheck, EvidenceQuestion
 
 _REPORTS = Parameter(group=Group("For an enclave report"))
 
@@ -39,7 +39,7 @@ class EvidenceOptions:
     """Accept a weakness by name: sim-enclave, debug, or an Intel status such as SWHardeningNeeded. Repeatable."""
 
     def question(self) -> EvidenceQuestion:
-        from quorate.client.enclave_reports import EvidenceQuestion
+        from quorate.client.checks.enclave_reports import EvidenceQuestion
 
         files = self.certificates, self.collateral or b"", self.anchor
         return EvidenceQuestion(*files, self.at, self.nonce or "", self.measurement, self.firmware, self.allow)
@@ -59,7 +59,7 @@ def is_report(data: bytes, options: EvidenceOptions) -> bool:
                 fix=f"omit --{given[0]}",
             )
         return False
-    from quorate.client.enclave_reports import family_in
+    from quorate.client.checks.enclave_reports import family_in
 
     return bool(given or family_in(data))
 

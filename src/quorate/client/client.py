@@ -38,22 +38,19 @@ from quorate.api.endpoints import (
     require_job_id,
 )
 from quorate.client import wall_clock
-from quorate.client.api_client import ApiClient
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, best_offered, quote_variants, within_caps, within_offers
 from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.drafting.sold_functions import as_sold, depends_on_build, with_one_build
-from quorate.client.draw_verifier import DrawVerifier
-from quorate.client.friend_names import node_named
-from quorate.client.job_hook import ATTEMPTS, OnSubmitted
+from quorate.client.hooks.job_hook import ATTEMPTS, OnSubmitted
 from quorate.client.keys.keyring import USER, Keyring, keyring_of
 from quorate.client.keys.sealing import Parties
 from quorate.client.node_address import api_client_for
 from quorate.client.payments.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.products import ProductNamespaces
 from quorate.client.records.draft_origin import Origin
-from quorate.client.response_checks import error_without_result, node_behind, require_job, status_of
 from quorate.client.results.result import Result, make_result, read_array, read_array_log, read_log, read_output
 from quorate.client.run_counts import RunCounter
 from quorate.client.submission.budget_fit import affordable, may_shrink
@@ -61,7 +58,10 @@ from quorate.client.submission.network_lanes import NetworkLanes
 from quorate.client.submission.preemption import is_stoppable, resumed, run_legs
 from quorate.client.submission.spot_checks import SpotChecks
 from quorate.client.submission.submitter import ClientParts, Submitter
-from quorate.client.user_warnings import warn_if_refuted
+from quorate.client.transport.api_client import ApiClient
+from quorate.client.transport.response_checks import error_without_result, node_behind, require_job, status_of
+from quorate.client.user_text.friend_names import node_named
+from quorate.client.user_text.user_warnings import warn_if_refuted
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
 from quorate.home.config import home_folder, load_genesis
@@ -112,13 +112,13 @@ from quorate.privacy.tiers import tier_of_keys
 if TYPE_CHECKING:
     from quorate.client.data.datasets import AddedData, DataProgress, DataSets, DataView
     from quorate.client.grants import GrantsClient
-    from quorate.client.live_log import Live, LiveReader
     from quorate.client.models.results import ModelResult
     from quorate.client.payments.channels import Channels
     from quorate.client.payments.reservations import Reservations
     from quorate.client.policies import OwnPolicies
     from quorate.client.teams.access import Access
     from quorate.client.teams.team import TeamClient
+    from quorate.client.transport.live_log import Live, LiveReader
     from quorate.model.networks.node_departure import DepartureView, ServiceView
     from quorate.model.responses.market_views import MarketOrder, MarketView
     from quorate.model.responses.provider_price_views import PriceView
@@ -539,7 +539,7 @@ class Client(ProductNamespaces):
             yield seen
 
     async def _live_reader(self, job: str) -> LiveReader:
-        from quorate.client.live_log import LiveReader
+        from quorate.client.transport.live_log import LiveReader
 
         view = await self.status(job)
         return LiveReader(self.api, view.job, await self._keys(view))

@@ -9,14 +9,14 @@ from quorate.access.grants import check_grantee
 from quorate.api import endpoints
 from quorate.api.endpoints import grants
 from quorate.api.endpoints.registry import HEX
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.drafting.contract_calls import function_named
 from quorate.client.keys.granted_data import wrapped_data
 from quorate.client.keys.job_keys import KeyFinder, grantee_of, wrapped_for
 from quorate.client.keys.sealing import Parties
 from quorate.client.recovery.key_check import require_keys_of
-from quorate.client.response_checks import status_of
+from quorate.client.transport.api_client import ApiClient
+from quorate.client.transport.response_checks import status_of
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.data_sealing import chunk_list, use_of
 from quorate.crypto.digests import blob_digest, value_digest

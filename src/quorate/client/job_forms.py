@@ -20,7 +20,7 @@ from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, refuse_script_options
 from quorate.client.proofs.arguments import named_texts
-from quorate.client.typed_numbers import whole_number
+from quorate.client.user_text.typed_numbers import whole_number
 from quorate.errors import ContradictoryOptions, InvalidField, MissingPackage, PolicyRefused, QuorateError
 from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.keys.keyring import USER, keyring_of
+from quorate.client.transport.api_client import ApiClient, SignInKey
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork
 from quorate.home.config import load_genesis, read_settings

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.api.endpoints import policies
-from quorate.client.api_client import ApiClient
-from quorate.client.draw_verifier import Drawn, offer_of
+from quorate.client.checks.draw_verifier import Drawn, offer_of
 from quorate.client.keys.keyring import POLICIES_FILE
+from quorate.client.transport.api_client import ApiClient
 from quorate.client.wall_clock import now_ms
 from quorate.credentials.verify import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
 from quorate.files.private import await_lock, replace_file, world_error

@@ -15,14 +15,14 @@ from quorate.client.blocking_methods import Blocking
 from quorate.errors import MissingExtra, UnknownJob
 
 if TYPE_CHECKING:
-    from quorate.client.api_client import ApiClient
+    from quorate.client.checks.draw_verifier import DrawVerifier
     from quorate.client.draft import Draft
-    from quorate.client.draw_verifier import DrawVerifier
-    from quorate.client.job_hook import JobHook
+    from quorate.client.hooks.job_hook import JobHook
+    from quorate.client.hooks.secure_sum import SecureSum
     from quorate.client.keys.job_keys import KeyFinder
     from quorate.client.keys.keyring import Keyring
     from quorate.client.keys.sealing import Parties
-    from quorate.client.secure_sum import SecureSum
+    from quorate.client.transport.api_client import ApiClient
     from quorate.execute.models.split.worker_messages import FirstLayers
     from quorate.model.responses.views import Quote
     from quorate.mpc.blame import Blame

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 
-from quorate.client.api_client import ApiClient
 from quorate.client.formatting.run_endings import too_long
 from quorate.client.results.result import Result
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import BadProof, InvalidField
 from quorate.model.outcome import Receipt
 from quorate.model.runs.trap import RunStatus

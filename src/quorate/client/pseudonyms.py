@@ -8,10 +8,10 @@ from pathlib import Path
 import msgspec
 
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
 from quorate.client.client import aconnect
 from quorate.client.keys.keyring import PSEUDONYMS, USER, Keyring, pseudonym_folder, pseudonym_keyring
 from quorate.client.node_address import address_in
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import NameTaken, PolicyRefused, TooFewCredits

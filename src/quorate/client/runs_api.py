@@ -32,10 +32,10 @@ from quorate.client.draft import Draft
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.job_forms import Form, draft_of
 from quorate.client.records.run_record_check import RunRecord
-from quorate.client.response_checks import error_without_result
 from quorate.client.results.large_files import NodeSource, list_contents, measure_content
 from quorate.client.results.result import Result
-from quorate.client.user_warnings import describe_refutation
+from quorate.client.transport.response_checks import error_without_result
+from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.files.file_formatting import some
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.responses.views import JobView

@@ -12,7 +12,7 @@ from starlette.datastructures import ImmutableMultiDict, UploadFile
 
 from quorate.client.client import Client
 from quorate.client.job_forms import Form
-from quorate.client.terminal_escapes import CONTROLS
+from quorate.client.user_text.terminal_escapes import CONTROLS
 from quorate.errors import InvalidField, NotAllowed, PolicyRefused, QuorateError
 from quorate.market.amount_formatting import MICRO
 

@@ -26,7 +26,7 @@ from quorate.model.job_parts.dataset import DataSet
 from quorate.model.runs.large_files import LargeFile, LocalFile
 
 if TYPE_CHECKING:
-    from quorate.client.api_client import ApiClient
+    from quorate.client.transport.api_client import ApiClient
 
 
 class LargeFolderDraft:

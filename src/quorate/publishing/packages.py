@@ -18,7 +18,7 @@ import msgspec
 from quorate.bundle.format import SOURCES, NativeRuntime, Recipe, sha256_of
 from quorate.bundle.job_values import build_lock, find_runtime
 from quorate.client.drafting.lane_choice import prepare_machine
-from quorate.client.package_download import from_peers
+from quorate.client.transport.package_download import from_peers
 from quorate.errors import MissingPackage, UnsupportedMachine, WorldError
 from quorate.execute.machine_memory import memory_available
 from quorate.execute.native import host_requirements

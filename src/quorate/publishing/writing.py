@@ -37,7 +37,7 @@ from quorate.bundle.writer import write_bundle
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import LargeContent, hash_content, list_contents, measure_content
-from quorate.client.user_warnings import describe_refutation
+from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.errors import AlreadyRefuted, BadBundle, InvalidField, NotFinished, PolicyRefused, QuorateError
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode, encode

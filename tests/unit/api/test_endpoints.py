@@ -16,7 +16,7 @@ from quorate.api.endpoints.monitoring import Newest
 from quorate.api.endpoints.registry import DECLARED
 from quorate.api.openapi import document
 from quorate.api.products import ENDPOINTS
-from quorate.client.api_client import request_of
+from quorate.client.transport.api_client import request_of
 from quorate.model.submission import Submission
 from quorate.products.models.client.openai_api.app import ROUTES as OPENAI_ROUTES
 

@@ -17,8 +17,8 @@ from tests.support.meshes import until
 from tests.support.terminal import Done, beside, cli_for
 
 from quorate.cli.terminal import foreground
-from quorate.client import api_client
 from quorate.client.formatting.run_endings import AT_THE_CAP, program_error
+from quorate.client.transport import api_client
 from quorate.model.units import JobId
 from quorate.node.roles.requester.views import view_of
 

@@ -22,7 +22,7 @@ from quorate.cli.options.converters import respell, typed_path
 from quorate.cli.options.typed_times import typed_time
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import render
-from quorate.client.typed_numbers import real_number, whole_number
+from quorate.client.user_text.typed_numbers import real_number, whole_number
 from quorate.dashboard.page import PageRequest
 from quorate.errors import InvalidField
 from quorate.home.paths import home_path

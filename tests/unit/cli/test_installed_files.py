@@ -18,7 +18,7 @@ from tests.support.job_town import Town
 from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
-from quorate.client.installation_check import is_compiled_from
+from quorate.client.checks.installation_check import is_compiled_from
 from quorate.client.proofs.endorsements import new_issuer
 from quorate.errors import BadText
 from quorate.model.users.grant import did_of

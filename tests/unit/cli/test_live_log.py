@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cli.jobs.live_log import LiveLog, harmless
-from quorate.client.live_log import Live, LiveText
+from quorate.client.transport.live_log import Live, LiveText
 from quorate.model.units import LOG_BYTES_MAX
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.client import api_client as submitters
-from quorate.client.api_client import ApiClient
+from quorate.client.transport import api_client as submitters
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import NoNetwork, QuorateError, WorldError
 
 Heard = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]

@@ -11,10 +11,10 @@ from tests.support.handlers import ECHO, BoxedHandler, Draw, open_api
 from tests.support.linked_guests import SUM_OF_SQUARES
 
 from quorate import Job
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking import connect
 from quorate.client.client import Client, aconnect
 from quorate.client.draft import Draft
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import (
     BadCommitment,
     BadSignature,

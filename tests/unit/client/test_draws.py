@@ -13,9 +13,9 @@ import pytest
 from tests.support.handlers import BoxedHandler, Draw, Party, make_box, together
 from tests.support.seal_keys import SOME_SEAL_KEY
 
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.client import Client
 from quorate.client.draft import Draft
-from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.sealing import Parties, seal, wraps_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity

@@ -10,8 +10,8 @@ import pytest
 from tests.support.handlers import BoxedHandler
 from tests.support.values import made
 
+from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.draft import Draft
-from quorate.client.draw_verifier import Drawn
 from quorate.client.keys.sealing import Parties, seal, wraps_of
 from quorate.client.results.result import read_log, read_output
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest

@@ -12,8 +12,8 @@ import msgspec
 import pytest
 from tests.support.handlers import BoxedHandler
 
+from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.draft import Draft
-from quorate.client.draw_verifier import Drawn
 from quorate.client.keys.keyring import JobKeyFile, Keyring
 from quorate.client.keys.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.client.results.result import read_output

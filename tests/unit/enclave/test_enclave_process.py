@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from tests.support.values import made
 from tests.world.enclaves import enclave_draft
 
-from quorate.client.draw_verifier import Drawn
+from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.keys.sealing import Parties, seal, wraps_of
 from quorate.enclave import messages
 from quorate.enclave.launcher import CHANGED, Launcher, launcher_of

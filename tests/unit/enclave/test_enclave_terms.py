@@ -15,7 +15,7 @@ from tests.world.enclaves import enclave_draft
 from tests.world.genesis import Promise
 
 from quorate.attestation.simulated_chip import SimulatedChip
-from quorate.client.draw_verifier import Drawn
+from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.keys.sealing import Parties, quoted_core, seal, wraps_of
 from quorate.enclave.measurement import own_code
 from quorate.errors import ContradictoryOptions, EvidenceRefused, MalformedBytes

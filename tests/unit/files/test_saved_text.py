@@ -22,7 +22,7 @@ from quorate.cli.access import credential
 from quorate.cli.jobs import job_draft
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.proofs.arguments import secret_values
-from quorate.client import enclave_reports
+from quorate.client.checks import enclave_reports
 from quorate.client.drafting.input_sources import content_of, is_contract, module_of
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.keys.keyring import pseudonym_folder
@@ -30,7 +30,7 @@ from quorate.client.node_address import ADDRESS_FILE, address_in
 from quorate.client.proofs.openings import commit, read_opening
 from quorate.client.proofs.programs import program_of
 from quorate.client.results.array_elements import lines_of
-from quorate.client.signed_text_files import kept_signatures, signed_at, text_at, text_to_sign
+from quorate.client.user_text.signed_text_files import kept_signatures, signed_at, text_at, text_to_sign
 from quorate.environments.projects.inline_metadata import declared
 from quorate.environments.projects.project import Project
 from quorate.errors import InvalidField, TooFewSignatures, TooLarge, UnreadableFile, WrongArguments

@@ -16,7 +16,7 @@ import pytest
 from tests.support.repository import ROOT
 from tests.support.wheels import wheel
 
-from quorate.client.installation_check import differences
+from quorate.client.checks.installation_check import differences
 from quorate.client.proofs.endorsements import new_issuer
 from quorate.files.keys import write_secret
 from quorate.node.build_manifest import LIST_NAME, file_list_at

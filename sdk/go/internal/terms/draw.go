@@ -66,7 +66,7 @@ func CheckEscrow(opened *values.EscrowOpened, agreed *values.Agreement) {
 	must.Hold(named && opened.Agreement == crypto.ValueDigest(agreed), "the escrow is of another agreement")
 }
 
-// CheckDraw verifies who was drawn for a job, without believing the node (src/quorate/client/draw_verifier.py). It returns the
+// CheckDraw verifies who was drawn for a job, without believing the node (src/quorate/client/checks/draw_verifier.py). It returns the
 // digest of the agreement, and the offers of the members who may get the input key.
 func CheckDraw(genesis *values.Genesis, job *values.Job, answer *values.Draws) (values.Digest, []values.Offer) {
 	must.Hold(len(answer.Draws) == 1, "a draw that was not asked for")

@@ -13,7 +13,7 @@ from quorate import errors
 from quorate.api import error_codes
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
-from quorate.client.installation_check import FileDifference, differences
+from quorate.client.checks.installation_check import FileDifference, differences
 from quorate.model.users.grant import account_of, did_of
 from quorate.texts.release_manifest import listed_files
 from quorate.texts.signed import SignedText, signers_of

@@ -21,7 +21,7 @@ from quorate import __version__
 from quorate.api import endpoints
 from quorate.api.endpoints import operations
 from quorate.cli.terminal import foreground
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import QuorateError
 from quorate.home.config import BUCKET_KEY, load_config
 from quorate.node.deployment.processes import SUPERVISOR_LOG

@@ -48,7 +48,7 @@ from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.live_log import Live
+    from quorate.client.transport.live_log import Live
     from quorate.model.responses.views import JobView
 
 

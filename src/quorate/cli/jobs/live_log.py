@@ -11,11 +11,11 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from quorate.cli.terminal import render
-from quorate.client.terminal_escapes import CONTROLS
+from quorate.client.user_text.terminal_escapes import CONTROLS
 from quorate.model.units import KIB, LOG_BYTES_MAX
 
 if TYPE_CHECKING:
-    from quorate.client.live_log import Live, LiveText
+    from quorate.client.transport.live_log import Live, LiveText
     from quorate.model.runs.live_log import StreamName
 
 LINE_BYTES_MAX = 4 * KIB

@@ -15,11 +15,11 @@ from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ENDED, FOUND, WORLD, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
-from quorate.client.user_warnings import build_refutation_field, warn_if_refuted
+from quorate.client.user_text.user_warnings import build_refutation_field, warn_if_refuted
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
-    from quorate.client.live_log import Live
+    from quorate.client.transport.live_log import Live
     from quorate.model.responses.views import JobView
     from quorate.model.runs.live_log import StreamName
 

@@ -27,7 +27,7 @@ from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
-from quorate.client.user_warnings import build_refutation_field
+from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job_parts.media_types import NPY, WAV
 from quorate.model.runs.trap import RunStatus

@@ -17,7 +17,7 @@ from quorate.cli.options.job_options import ResultOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.records.draft_origin import accept_any_run
-from quorate.client.user_warnings import build_refutation_field, warn_if_refuted
+from quorate.client.user_text.user_warnings import build_refutation_field, warn_if_refuted
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

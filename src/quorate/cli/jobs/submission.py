@@ -106,7 +106,7 @@ def with_chosen_sender(work: Work, draft: Draft, options: JobOptions, output: Ou
 async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
     """Fit the draft to the network, announce it and submit it. Return the job id and the fitted draft."""
     from quorate.client.drafting.defaults import SMALL_QUORUM
-    from quorate.client.user_warnings import print_warning
+    from quorate.client.user_text.user_warnings import print_warning
 
     if draft.buy and draft.buy.way == "reserved":
         from quorate.cli.jobs.preemptible import on_reserved

@@ -13,7 +13,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.friends import friend_line
-from quorate.client.friend_names import node_named
+from quorate.client.user_text.friend_names import node_named
 from quorate.model.market.friends import FriendList, FriendOrder, Repayment
 
 Request = TypeVar("Request")

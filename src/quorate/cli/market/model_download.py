@@ -11,7 +11,7 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColu
 
 from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.units import size
-from quorate.client.package_download import from_peers
+from quorate.client.transport.package_download import from_peers
 from quorate.execute.functions.catalogue import CatalogueModel
 from quorate.execute.functions.model_install import ModelInstaller
 from quorate.node.roles.provider.available_memory import require_room

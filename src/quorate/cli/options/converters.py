@@ -1,7 +1,7 @@
 """Gives the options of all commands the same spellings of numbers, sizes, spans, times and paths.
 
 An option declares nothing for this. Its type decides (`int`, `float`, `Path`), and its name says the unit
-(`client/typed_numbers.py`). A time or a path of the type `str` has one of the names below.
+(`client/user_text/typed_numbers.py`). A time or a path of the type `str` has one of the names below.
 
 `respell` is the `config` of the root command: cyclopts calls it after it has assigned the words, and before it converts
 them. A `converter` would not do, because it is not told the name of a positional argument.
@@ -19,7 +19,7 @@ from cyclopts import App, Argument, ArgumentCollection
 
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import render
-from quorate.client.typed_numbers import real_number, whole_number
+from quorate.client.user_text.typed_numbers import real_number, whole_number
 from quorate.errors import InvalidField
 from quorate.files.local_paths import is_url, require_local
 from quorate.files.tilde import expanded

@@ -10,7 +10,7 @@ from typing import Annotated, Literal
 
 from cyclopts import Group, Parameter
 
-from quorate.client.typed_numbers import real_number
+from quorate.client.user_text.typed_numbers import real_number
 from quorate.errors import InvalidField
 from quorate.model.buying import Way
 from quorate.model.demands import ProofMethod

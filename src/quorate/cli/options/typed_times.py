@@ -6,7 +6,7 @@ import re
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta
 
-from quorate.client.typed_numbers import CHARACTERS_MAX, span_ms
+from quorate.client.user_text.typed_numbers import CHARACTERS_MAX, span_ms
 from quorate.errors import InvalidField
 
 JUST_PAST = timedelta(hours=6)

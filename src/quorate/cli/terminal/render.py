@@ -23,7 +23,7 @@ from quorate.client.formatting.units import plural as plural
 from quorate.client.formatting.units import printable as printable
 from quorate.client.formatting.units import short as short
 from quorate.client.formatting.units import size as size
-from quorate.client.terminal_escapes import CONTROLS
+from quorate.client.user_text.terminal_escapes import CONTROLS
 
 if TYPE_CHECKING:
     from rich.console import Console

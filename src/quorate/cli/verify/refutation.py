@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.cli.terminal import render
-from quorate.client.user_warnings import build_refutation_field
+from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.home.paths import has_listener, home_path
 
 if TYPE_CHECKING:

@@ -19,11 +19,11 @@ import msgspec
 
 from quorate.api.endpoints import data_sets, grants
 from quorate.api.endpoints.data_sets import DataLabel, DataPiece, NamedChunk
-from quorate.client.api_client import ApiClient
 from quorate.client.data.data_files import DataSource, open_source
 from quorate.client.grants import require_grant_id
 from quorate.client.keys.granted_data import opened_data
 from quorate.client.keys.keyring import DataKeys, Keyring, require_data_name
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import Identity, RandomBytes

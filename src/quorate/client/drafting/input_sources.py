@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from quorate.client.drafting.weight_files import refuse_weights
-from quorate.client.wasm_text import module_from_text
+from quorate.client.user_text.wasm_text import module_from_text
 from quorate.errors import InvalidField, MalformedModule
 from quorate.files.saved_text import RIGHT_FILE, decode_text, name_of, read_bytes
 from quorate.files.script_source import python_source

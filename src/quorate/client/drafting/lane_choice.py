@@ -287,7 +287,7 @@ async def prepare_machine(
     """
     if lack := host_requirements.lack(is_own=is_own):
         return _decode_lack(lack)
-    from quorate.client.package_download import from_peers
+    from quorate.client.transport.package_download import from_peers
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test_once
     from quorate.execute.native.store import NativeStore

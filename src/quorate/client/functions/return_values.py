@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from quorate.client.results.array_elements import Element
-from quorate.client.terminal_escapes import CONTROLS
+from quorate.client.user_text.terminal_escapes import CONTROLS
 from quorate.errors import JobFailed
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import UnknownClass, unpack

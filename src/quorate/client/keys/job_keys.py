@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from cachetools import FIFOCache
 
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
 from quorate.client.keys.keyring import Keyring
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import KEY_BYTES, body_digest, remembered_digest
 from quorate.crypto.sealing import check_out_key
 from quorate.crypto.signing import Identity

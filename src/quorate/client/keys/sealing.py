@@ -26,7 +26,7 @@ from quorate.privacy.tier import CoreKeys, JobKeys, SealedJob
 from quorate.privacy.tiers import tier_of
 
 if TYPE_CHECKING:
-    from quorate.client.draw_verifier import Drawn
+    from quorate.client.checks.draw_verifier import Drawn
 
 
 class Parties(NamedTuple):

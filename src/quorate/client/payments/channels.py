@@ -7,11 +7,11 @@ from collections.abc import Callable
 from quorate.api import endpoints
 from quorate.api.endpoints import monitoring
 from quorate.api.endpoints.channels import ChannelName, channels, close_channel, open_channel, require_channel_id
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
-from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.keys.sealing import Parties
 from quorate.client.payments.money import VALID_MS, checked_amount, order_of
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import UnknownAccount
 from quorate.model.network_membership import ID_DIGITS_MIN
 from quorate.model.payments.channel import ChannelView, OpenChannel

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
-from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.checks.draw_verifier import DrawVerifier
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField
 from quorate.model.network_membership import is_name

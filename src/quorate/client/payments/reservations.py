@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from quorate.api.endpoints import reservations
 from quorate.api.endpoints.registry import HEX
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.draft import Draft
 from quorate.client.payments.channels import Channels
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import (
     ContradictoryOptions,
     InvalidField,

@@ -90,7 +90,7 @@ def _is_module(data: bytes, path: Path) -> bool:
 
 
 def _translated(data: bytes, path: Path, function: str) -> ProvableProgram:
-    from quorate.client.wasm_text import module_from_text
+    from quorate.client.user_text.wasm_text import module_from_text
     from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
 
     module = data if data.startswith(WASM_MAGIC) else module_from_text(_text(data, path).encode(), "program")

@@ -49,7 +49,7 @@ def _clause_digest(clause: FileOrBytes) -> Digest:
     if isinstance(clause, str) and _DIGEST.fullmatch(clause):
         return digest_named(clause)
     from quorate.client.products import clause_digest
-    from quorate.client.signed_text_files import text_at
+    from quorate.client.user_text.signed_text_files import text_at
     from quorate.texts.strict_parsers import TEXT_BYTES_MAX
 
     text = (

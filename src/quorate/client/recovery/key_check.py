@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.api import endpoints
 from quorate.api.endpoints import keys
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import node_id

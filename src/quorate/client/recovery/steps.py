@@ -21,13 +21,13 @@ from typing import NamedTuple
 
 from quorate import errors
 from quorate.api.endpoints import keys
-from quorate.client.api_client import ApiClient
 from quorate.client.keys.keyring import PSEUDONYMS, SHARED_MARK, Keyring, owner_folder
 from quorate.client.node_address import ADDRESS_FILE
 from quorate.client.payments.money import VALID_MS
 from quorate.client.recovery import secret_shares
 from quorate.client.recovery.key_check import check_keys_of, keys_at
 from quorate.client.recovery.secret_shares import SharedAccount
+from quorate.client.transport.api_client import ApiClient
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes, node_id, verify

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from quorate import errors
-from quorate.client.api_client import ApiClient
 from quorate.client.results.array_elements import Element, by_path, elements_of, joined_legs
 from quorate.client.results.large_files import NO_SOURCE, LargeSource, list_large_files
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.files.local_paths import require_local
 from quorate.model.contracts.contract_call import CallOutcome
@@ -273,7 +273,7 @@ async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, 
     for copy in outcome.delivered:
         try:
             if keys and tier_of_keys(keys).enclave:
-                from quorate.client.enclave_checks import require_final_evidence
+                from quorate.client.checks.enclave_checks import require_final_evidence
 
                 require_final_evidence(keys.job, outcome, copy)
             digest = Digest(copy.result_digest if part == "result" else copy.log_digest)

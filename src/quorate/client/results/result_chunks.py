@@ -15,9 +15,9 @@ from itertools import islice
 from threading import Event
 
 from quorate.api.endpoints.jobs import ResultChunk, result_chunk
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import LoopThread
 from quorate.client.results.large_files import NodeSource
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.data_sealing import DataCipher, derive_result_key
 from quorate.errors import BadSeal, Interrupted, NoNetwork, NotFinished
 from quorate.model.runs.large_files import LargeFiles

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 
 from quorate.api import endpoints
 from quorate.api.endpoints.channels import channels
-from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, within_balance
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import QuorateError
 from quorate.model.responses.views import Quote
 from quorate.model.units import NodeId

@@ -8,12 +8,12 @@ from dataclasses import replace
 import msgspec
 
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import within_caps
 from quorate.client.drafting.offered_limits import raise_limits
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.submission.large_jobs import assume_data_set
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import body_digest
 from quorate.market.placement import everyday_memory_bytes, hindrance, place, require_here
 from quorate.model.job import JobCore, JobLimits

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.job_hook import OnSubmitted, RunsJobs
+from quorate.client.hooks.job_hook import OnSubmitted, RunsJobs
 from quorate.client.results.array_elements import Element, packed, with_workspace
 from quorate.client.results.result import Result
 from quorate.errors import (

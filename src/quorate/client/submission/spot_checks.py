@@ -19,7 +19,6 @@ import msgspec
 
 from quorate.api import endpoints
 from quorate.api.error_codes import error_named
-from quorate.client.api_client import ApiClient
 from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.drafting.defaults import TRUST
 from quorate.client.drafting.sold_functions import voted_on
@@ -28,6 +27,7 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents
 from quorate.client.results.result import Result
 from quorate.client.submission.placement import Placer
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import blob_digest, body_digest, digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult

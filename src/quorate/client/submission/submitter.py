@@ -24,20 +24,20 @@ from quorate.api import endpoints
 from quorate.api.endpoints import JobName, NamedBlob, access, overview
 from quorate.api.error_codes import error_named
 from quorate.client import wall_clock
-from quorate.client.api_client import ApiClient
+from quorate.client.checks.draw_verifier import Drawn, DrawVerifier
 from quorate.client.draft import Draft, ModelTerms
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
-from quorate.client.draw_verifier import Drawn, DrawVerifier
-from quorate.client.job_hook import JobHook
+from quorate.client.hooks.job_hook import JobHook
 from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
 from quorate.client.keys.sealing import Parties, SealedModule, quoted_core, seal, wraps_of
 from quorate.client.models.split_files import OwnSplits
-from quorate.client.response_checks import error_without_result, status_of
 from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set
 from quorate.client.submission.placement import Placer
 from quorate.client.submission.spot_checks import is_drawn
-from quorate.client.user_warnings import print_warning
+from quorate.client.transport.api_client import ApiClient
+from quorate.client.transport.response_checks import error_without_result, status_of
+from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.crypto.sealing import sealed_bytes
 from quorate.crypto.vault import Vault
@@ -579,7 +579,7 @@ class Submitter:
         require_allowed = await self._policy_check(answer)
         wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known, require_allowed)
         if unattested:
-            from quorate.client.enclave_checks import EVIDENCE_WAIT_MS, attested
+            from quorate.client.checks.enclave_checks import EVIDENCE_WAIT_MS, attested
 
             order = EvidenceOrder(tuple(unattested), self.draw(KEY_BYTES), EVIDENCE_WAIT_MS)
             gathered = await self._api.ask(endpoints.evidence, order, EVIDENCE_WAIT_MS)

@@ -13,8 +13,8 @@ from quorate.access.tokens import bearer_in
 from quorate.api import endpoints
 from quorate.api.endpoints import access
 from quorate.api.endpoints.registry import HEX
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
+from quorate.client.transport.api_client import ApiClient
 from quorate.client.unset import UNSET, drop_unset
 from quorate.errors import InvalidField, TooFewCredits, UnknownAccess
 from quorate.market.amount_formatting import in_credits

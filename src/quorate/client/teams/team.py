@@ -16,7 +16,7 @@ from quorate.client import wall_clock
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.keys.job_keys import grant_info
 from quorate.client.recovery.key_check import require_keys_of
-from quorate.client.response_checks import require_job
+from quorate.client.transport.response_checks import require_job
 from quorate.crypto.digests import blob_digest, body_digest, digest, value_digest
 from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.crypto.signing import verify

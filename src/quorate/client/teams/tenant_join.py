@@ -11,10 +11,10 @@ from quorate.access.invitations import InvitationLine, read_line
 from quorate.api import endpoints
 from quorate.api.endpoints import access
 from quorate.api.endpoints.grants import add_grantee
-from quorate.client.api_client import ApiClient, SignInKey
 from quorate.client.keys.job_keys import grantee_of
 from quorate.client.keys.keyring import USER, keyring_of
 from quorate.client.node_address import ADDRESS_FILE, address_in
+from quorate.client.transport.api_client import ApiClient, SignInKey
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import AlreadyJoined, WrongNetwork

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from quorate.api.endpoints import digest_named
-from quorate.client.enclave_reports import FILE_BYTES_MAX, EvidenceQuestion
+from quorate.client.checks.enclave_reports import FILE_BYTES_MAX, EvidenceQuestion
 from quorate.dashboard.page import Headline, Page, PageRequest, sentence
 from quorate.dashboard.results import checked
 from quorate.errors import InvalidField

@@ -18,7 +18,7 @@ from tests.world.world import World, play
 
 from quorate import errors
 from quorate.api.endpoints import Endpoint
-from quorate.client.api_client import SignInKey
+from quorate.client.transport.api_client import SignInKey
 from quorate.ledger.anonymity import notes as rules
 from quorate.messaging.signed_transactions import own_registration
 from quorate.model.payments.note import (

@@ -24,8 +24,8 @@ from quorate.access.invitations import read_line
 from quorate.api import endpoints, routes
 from quorate.api.bodies import SharedBytes
 from quorate.api.endpoints.registry import ACCESS
-from quorate.client.api_client import SignInKey
 from quorate.client.teams.tenant_join import ask_to_join
+from quorate.client.transport.api_client import SignInKey
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.rate_limits import REGISTRATIONS
 from quorate.messaging.signed_transactions import signed_order

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from tests.support.repository import ROOT
 from tests.support.terminal import cli_for
 
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import BadEvent, BadText, InvalidField, WorldError
 from quorate.execute.contracts.replica import Replica
 from quorate.language.compiler.program import compile_contract

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from tests.support.policy_texts import STAYS, authority, policy_text, rule
 
-from quorate.client.signed_text_files import signatures_path
+from quorate.client.user_text.signed_text_files import signatures_path
 from quorate.errors import BadEvent, BadText
 from quorate.policy.facts import Question
 from quorate.policy.read import read_policy

@@ -21,7 +21,7 @@ from tests.world.tenants import person
 from tests.world.world import Story, World, play
 
 from quorate import errors
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.dashboard.page import PageRequest
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_listing, put_release

@@ -10,10 +10,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.client import Client, Home
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import USER, keyring_of
 from quorate.client.keys.sealing import Parties
 from quorate.client.node_address import api_client_for

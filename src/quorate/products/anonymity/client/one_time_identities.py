@@ -23,10 +23,10 @@ import msgspec
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import monitoring
-from quorate.client.api_client import ApiClient, SignInKey
-from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.client.payments.money import VALID_MS
+from quorate.client.transport.api_client import ApiClient, SignInKey
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import Identity, RandomBytes

@@ -17,8 +17,8 @@ from quorate.adapters.clock import SystemClock
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.api.endpoints.registry import Handlers
-from quorate.client.api_client import CONNECTIONS_MAX
 from quorate.client.client import aconnect
+from quorate.client.transport.api_client import CONNECTIONS_MAX
 from quorate.errors import WorldError
 from quorate.home.config import read_settings
 from quorate.products.clauses.agent.auditor import Auditor

@@ -16,7 +16,7 @@ from quorate.cli.terminal.output_files import write_whole
 from quorate.client.drafting.input_sources import module_of
 from quorate.client.formatting.units import plural
 from quorate.client.keys.keyring import keyring_of
-from quorate.client.signed_text_files import (
+from quorate.client.user_text.signed_text_files import (
     kept_signatures,
     own_name,
     signatures_path,

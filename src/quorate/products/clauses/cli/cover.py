@@ -13,7 +13,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.client.payments.money import checked_amount
-from quorate.client.typed_numbers import span_ms
+from quorate.client.user_text.typed_numbers import span_ms
 from quorate.client.wall_clock import now_ms
 from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits

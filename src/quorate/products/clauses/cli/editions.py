@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from quorate.cli.terminal import render
-from quorate.client.signed_text_files import kept_signatures
+from quorate.client.user_text.signed_text_files import kept_signatures
 from quorate.policy.read import divides, lacks_edition
 from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.parser import read_clause

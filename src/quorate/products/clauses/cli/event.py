@@ -13,7 +13,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.keys.keyring import keyring_of
-from quorate.client.signed_text_files import signatures_path
+from quorate.client.user_text.signed_text_files import signatures_path
 from quorate.client.wall_clock import now_ms
 from quorate.errors import quote_word
 from quorate.files.saved_text import read_text

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from quorate.client.signed_text_files import FILE_BYTES_MAX
+from quorate.client.user_text.signed_text_files import FILE_BYTES_MAX
 from quorate.files.saved_text import read_bytes
 from quorate.files.script_source import python_source
 from quorate.model.text_encodings import plain_bytes

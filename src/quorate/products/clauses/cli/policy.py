@@ -19,7 +19,7 @@ from quorate.cli.terminal.output_files import write_whole
 from quorate.client.formatting.units import plural
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.policies import rulebook_in
-from quorate.client.signed_text_files import own_name, signatures_path, text_at, text_to_sign, with_signatures
+from quorate.client.user_text.signed_text_files import own_name, signatures_path, text_at, text_to_sign, with_signatures
 from quorate.client.wall_clock import now_ms
 from quorate.errors import quote_word
 from quorate.home.config import home_folder

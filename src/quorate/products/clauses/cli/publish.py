@@ -11,7 +11,7 @@ from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import render
-from quorate.client.signed_text_files import signed_at
+from quorate.client.user_text.signed_text_files import signed_at
 from quorate.model.responses.case_views import TextKind, TextView
 from quorate.products.clauses.cli.agent_requests import AgentName, say_next, start_if_needed, with_agent
 from quorate.products.clauses.cli.named_files import named_file

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from quorate.cli.terminal import render
 from quorate.client.drafting.input_sources import content_of
-from quorate.client.signed_text_files import FILE_BYTES_MAX
+from quorate.client.user_text.signed_text_files import FILE_BYTES_MAX
 from quorate.errors import BadText, MissingPackage
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.files.script_source import python_source

@@ -14,8 +14,8 @@ from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
-from quorate.client.api_client import ApiClient
-from quorate.client.signed_text_files import text_at
+from quorate.client.transport.api_client import ApiClient
+from quorate.client.user_text.signed_text_files import text_at
 from quorate.files.saved_text import read_text
 from quorate.home.config import home_folder
 from quorate.home.paths import DOOR, is_local

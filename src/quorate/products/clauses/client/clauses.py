@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Literal, TypeVar
 
 from quorate.api.endpoints import OWNER, Endpoint
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import InvalidField
 from quorate.home.paths import AGENT_SOCKET
 from quorate.model.responses.case_views import (

@@ -6,7 +6,7 @@ import asyncio
 from typing import TypeVar
 
 from quorate.api.endpoints import Endpoint
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import BrokenLog, QuorateError, UnknownBlob, WorldError
 from quorate.model.units import MIB
 from quorate.products.clauses.api import logs, witnesses

@@ -8,8 +8,8 @@ from pathlib import Path
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.adapters.storage.sqlite import SqliteStore
-from quorate.client.api_client import ApiClient
 from quorate.client.client import Client
+from quorate.client.transport.api_client import ApiClient
 from quorate.files.private import make_private_folder
 from quorate.products.clauses.audit.ownership import log_id
 from quorate.products.clauses.witness.agent_client import AgentClient

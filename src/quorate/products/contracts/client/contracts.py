@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from quorate.client.api_client import ApiClient
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.draft import Draft
 from quorate.client.drafting.contract_calls import called, check_born_with
 from quorate.client.drafting.defaults import TRUST
 from quorate.client.drafting.wasm_programs import outline_of
-from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.sealing import Parties
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadCommitment, TransferRefused

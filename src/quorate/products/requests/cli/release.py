@@ -16,8 +16,8 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import confirmation, foreground, render
 from quorate.cli.verify_request import refuse_options
+from quorate.client.hooks.secure_sum import SecureSum
 from quorate.client.products import open_secure_sum
-from quorate.client.secure_sum import SecureSum
 from quorate.files.file_formatting import some
 from quorate.products.requests.cli.running import DIGEST_CHARACTERS, require_approval
 from quorate.products.requests.client import answers

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from decimal import Decimal
 
-from quorate.client.secure_sum import SecureSum
+from quorate.client.hooks.secure_sum import SecureSum
 from quorate.errors import BadTable, RevealingPlan
 from quorate.model.units import MIB
 

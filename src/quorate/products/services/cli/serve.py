@@ -11,7 +11,7 @@ from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
-from quorate.client.typed_numbers import whole_number
+from quorate.client.user_text.typed_numbers import whole_number
 from quorate.errors import quote_word
 from quorate.market.amount_formatting import in_credits
 from quorate.model.nodes.addresses import PORT_MAX

@@ -11,7 +11,7 @@ from cyclopts import Group, Parameter
 
 from quorate import errors
 from quorate.cli.terminal import render
-from quorate.client.typed_numbers import span_ms
+from quorate.client.user_text.typed_numbers import span_ms
 from quorate.model.services.service_release import NATIVE_EDITION, RUN_MS_MAX, RUN_MS_MIN
 from quorate.model.units import DAY_MS, MIB
 

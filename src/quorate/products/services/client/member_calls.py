@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import BadSignature, NoNetwork, NotServing, QuorateError, UnknownBlob, UserError, WrongResult
 from quorate.hosting.head_chain import build_first_head, is_entry_of, message_id

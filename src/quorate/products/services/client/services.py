@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.api.endpoints import admission, overview
-from quorate.client.api_client import CONNECTIONS_MAX, ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
-from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.client.payments.money import VALID_MS, checked_amount, order_of
+from quorate.client.transport.api_client import CONNECTIONS_MAX, ApiClient
 from quorate.files.local_paths import require_local
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import put_release

@@ -12,7 +12,7 @@ from quorate.cli.jobs.run_summary import operators_line, price_line
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.foreground import with_client
-from quorate.client.job_hook import ATTEMPTS
+from quorate.client.hooks.job_hook import ATTEMPTS
 from quorate.errors import InvalidField
 from quorate.market.amount_formatting import in_credits
 from quorate.products.shares.cli.output import operators_as_data, print_result, print_value, report_tables

@@ -19,7 +19,7 @@ from typing import Any, Never, Unpack, overload
 from quorate.client.blocking import connect
 from quorate.client.client import Home, aconnect
 from quorate.client.draft import Draft
-from quorate.client.job_hook import ATTEMPTS, OnSubmitted
+from quorate.client.hooks.job_hook import ATTEMPTS, OnSubmitted
 from quorate.client.unset import UNSET, drop_unset
 from quorate.errors import InvalidField, WrongArguments
 from quorate.model.responses.views import Quote

@@ -9,11 +9,11 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 
 from quorate import errors
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
-from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.client.payments.money import VALID_MS, account_named
+from quorate.client.transport.api_client import ApiClient
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, digest, value_digest
 from quorate.crypto.signing import Identity, RandomBytes

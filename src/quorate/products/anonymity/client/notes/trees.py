@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment
 from quorate.model.network import Genesis

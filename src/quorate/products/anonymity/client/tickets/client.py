@@ -12,11 +12,11 @@ from collections.abc import Sequence
 import msgspec
 
 from quorate import errors
-from quorate.client.api_client import ApiClient
 from quorate.client.blocking_methods import Blocking, blocking
-from quorate.client.draw_verifier import DrawVerifier
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import Keyring
 from quorate.client.payments.money import VALID_MS
+from quorate.client.transport.api_client import ApiClient
 from quorate.client.wall_clock import now_ms
 from quorate.crypto import blind_rsa
 from quorate.crypto.batch import draw_salts, sign_bodies

@@ -15,8 +15,8 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Never, TypeVar, Unpack
 
+from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.client import Client, Home, aconnect
-from quorate.client.draw_verifier import DrawVerifier
 from quorate.client.keys.keyring import USER, keyring_of
 from quorate.errors import BadProposal, InvalidField
 from quorate.home.config import home_folder, load_genesis

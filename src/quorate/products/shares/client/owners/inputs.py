@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from quorate.client.user_warnings import print_warning
+from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import digest, keyed
 from quorate.errors import BadTable, InvalidField, OwnerRange, OwnerShape, RowsNotAligned
 from quorate.files.saved_text import decode_text, read_bytes

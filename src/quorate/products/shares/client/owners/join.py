@@ -16,7 +16,7 @@ import msgspec
 import numpy as np
 
 from quorate import errors
-from quorate.client.draw_verifier import Drawn, DrawVerifier
+from quorate.client.checks.draw_verifier import Drawn, DrawVerifier
 from quorate.client.gaussian_noise import gaussian
 from quorate.client.keys.keyring import Keyring, owner_folder
 from quorate.client.policies import require_members, rulebook_in

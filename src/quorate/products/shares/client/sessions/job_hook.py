@@ -11,9 +11,9 @@ from dataclasses import replace
 
 import msgspec
 
+from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.draft import Draft
-from quorate.client.draw_verifier import Drawn
-from quorate.client.job_hook import JobHook, OnSubmitted, RunsJobs
+from quorate.client.hooks.job_hook import JobHook, OnSubmitted, RunsJobs
 from quorate.client.keys.keyring import KeptPlaces, KeptPlan, Keyring
 from quorate.client.results.result import FetchBlob, Result
 from quorate.errors import CohortTooLarge, SessionFailed, VerifyTimeout

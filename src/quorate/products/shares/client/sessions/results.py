@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
 from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import Keyring
-from quorate.client.response_checks import status_of
 from quorate.client.results.result import FetchBlob, Result
+from quorate.client.transport.api_client import ApiClient
+from quorate.client.transport.response_checks import status_of
 from quorate.crypto.digests import EMPTY_BLOB, blob_digest
 from quorate.errors import BadCommitment, InvalidField, OwnerRange, PeerError, SessionFailed, UnknownBlob
 from quorate.model.claim import ClaimBody

@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-from quorate.client.user_warnings import print_warning
+from quorate.client.user_text.user_warnings import print_warning
 from quorate.errors import BadPlan, BadTable, CouldOverflow, MalformedBytes, NotOnShares, SecretInPython, WrongArguments
 from quorate.guest.values import NoPlainValue
 from quorate.model.job_parts.mpc_plan import Plan

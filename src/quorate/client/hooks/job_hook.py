@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
+from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.draft import Draft
-from quorate.client.draw_verifier import Drawn
 from quorate.client.results.result import FetchBlob, Result
 from quorate.model.outcome import Outcome
 from quorate.model.units import JobId

@@ -12,7 +12,7 @@ from quorate.model.units import HOUR_MS
 async def from_peers(sha256: bytes, size_bytes: int, target: Path) -> bool:
     """A `PackageSource`. False if no node runs here, or if none of its peers has the package."""
     from quorate.api.endpoints.operations import PackageHash, runtime_package
-    from quorate.client.api_client import ApiClient
+    from quorate.client.transport.api_client import ApiClient
 
     try:
         async with ApiClient(Path(home_path(), DOOR)) as api:

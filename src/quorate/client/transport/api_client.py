@@ -23,7 +23,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints import BlobName, Endpoint, access
 from quorate.api.error_codes import error_of
 from quorate.api.http_forms import BODY, JobChanges, Parameters, form_of
-from quorate.client.connection import Broken, Connection, HttpAnswer, place_of
+from quorate.client.transport.connection import Broken, Connection, HttpAnswer, place_of
 from quorate.crypto.signing import Identity
 from quorate.errors import (
     MalformedBytes,

@@ -10,7 +10,7 @@ from statistics import median_low
 from typing import NamedTuple
 
 from quorate.api import endpoints
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.errors import NoNetwork, PeerError
 from quorate.model.responses.views import LivePart, LiveView, MemberPulse
 from quorate.model.runs.live_log import PROGRESS_MAX, STREAMS, StreamName

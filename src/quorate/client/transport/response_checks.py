@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from quorate.api import endpoints
 from quorate.api.error_codes import error_named
-from quorate.client.api_client import ApiClient
+from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import value_digest
 from quorate.errors import BadCommitment, PolicyRefused, QuorateError, cause_and_fix
 from quorate.model.network import Genesis

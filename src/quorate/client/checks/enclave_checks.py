@@ -9,7 +9,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.attestation.policy import EvidencePolicy
-from quorate.client.draw_verifier import Drawn
+from quorate.client.checks.draw_verifier import Drawn
 from quorate.errors import EvidenceRefused, NoEvidence, OtherNonce
 from quorate.home.enclave_rules import with_rules_of
 from quorate.model.enclave import GatheredEvidence, MemberEvidence

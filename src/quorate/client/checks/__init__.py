@@ -1,0 +1,1 @@
+"""What the client verifies before it trusts a draw, an enclave or an installation."""

@@ -1,0 +1,1 @@
+"""The interfaces through which products take part in a client's jobs."""

@@ -1,0 +1,1 @@
+"""Reads what users type or write, and guards what reaches their terminal."""
