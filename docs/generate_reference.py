@@ -98,7 +98,7 @@ RETURNED_CLASSES = {
     "MadeBundle": "quorate.publishing.making",
     "Models": "quorate.products.models.client.models",
     "Notes": "quorate.products.anonymity.client.notes.client",
-    "RerunResult": "quorate.publishing.rerunning",
+    "RerunResult": "quorate.publishing.reruns.rerunning",
     "Reservations": "quorate.client.payments.reservations",
     "Services": "quorate.products.services.client.services",
     "TeamClient": "quorate.client.teams.team",

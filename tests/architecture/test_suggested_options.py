@@ -22,14 +22,14 @@ ELSEWHERE = {
     "--privacy": ("scripts/languages/python/preflight_checks.py",),
     "--explicit": ("environments/conda/solving.py",),
     "--format": ("environments/wheels/declared_packages.py",),
-    "--away": ("publishing/project_jobs.py",),
-    "--allow": ("publishing/needed_limits.py", "publishing/rerunning.py"),
-    "--network": ("publishing/needed_limits.py", "publishing/packages.py", "publishing/rerunning.py"),
-    "--opening": ("publishing/rerun_inputs.py",),
+    "--away": ("publishing/projects/project_jobs.py",),
+    "--allow": ("publishing/needed_limits.py", "publishing/reruns/rerunning.py"),
+    "--network": ("publishing/needed_limits.py", "publishing/packages.py", "publishing/reruns/rerunning.py"),
+    "--opening": ("publishing/reruns/rerun_inputs.py",),
     "--packages": ("publishing/packages.py",),
-    "--save-packages": ("publishing/carried_sources.py", "publishing/packages.py", "publishing/rerunning.py"),
-    "--sample": ("publishing/rerunning.py",),
-    "--sign": ("publishing/rerunning.py", "publishing/ssh_signing.py"),
+    "--save-packages": ("publishing/carried_sources.py", "publishing/packages.py", "publishing/reruns/rerunning.py"),
+    "--sample": ("publishing/reruns/rerunning.py",),
+    "--sign": ("publishing/reruns/rerunning.py", "publishing/ssh_signing.py"),
 }
 """The files that suggest an option only for WebAssembly, for secret shares, conda, pip, providers or a rerun."""
 

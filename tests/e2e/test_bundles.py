@@ -22,7 +22,8 @@ from quorate.bundle.format import sha256_of
 from quorate.client.local import machine_limits
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import NEWEST_EDITION
-from quorate.publishing import confirmation, making
+from quorate.publishing import making
+from quorate.publishing.projects import confirmation
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ import quorate
 from quorate.cli.hosts import connection, following, starting
 from quorate.cli.hosts.tickets import Ticket
 from quorate.client.results.array_elements import Element
-from quorate.publishing import rerunning
+from quorate.publishing.reruns import rerunning
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,8 @@ from quorate.client.local.local_run import require_providers_sandbox
 from quorate.errors import UnsupportedMachine
 from quorate.execute.blocking import run_blocking
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, TRACER, VARIABLE
-from quorate.publishing import processors, project_bundles
+from quorate.publishing import processors
+from quorate.publishing.projects import project_bundles
 from quorate.scripts.request import RunRequest
 
 pytestmark = pytest.mark.slow

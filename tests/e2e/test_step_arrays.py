@@ -15,7 +15,7 @@ from quorate.execute.native.step_chain import StepChain
 from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
 from quorate.model.units import HOUR_MS
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.rerunning import draw_sample, find_array
+from quorate.publishing.reruns.rerunning import draw_sample, find_array
 
 pytestmark = pytest.mark.slow
 

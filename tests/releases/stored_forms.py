@@ -93,7 +93,7 @@ OTHERS = {
     "each result": "client.each.file_results:SavedRun",
     "hosted run": "cli.hosts.tickets:Ticket",
     "project state": "publishing.project_record:ProjectState",
-    "project step": "publishing.step_results:StepResult",
+    "project step": "publishing.projects.step_results:StepResult",
     "quorate.lock": "publishing.lock_file:Entries",
     "quorate.toml": "publishing.saved_command:SavedCommand",
     "bundle opening": "bundle.format:Opening",

@@ -13,7 +13,7 @@ import pytest
 from quorate.api.error_codes import problem_of
 from quorate.cli.main import ended_with
 from quorate.errors import AboveCap, Fix, Options, PolicyRefused, UnreadableFile
-from quorate.publishing.disclosure import PublicFile, require_consent
+from quorate.publishing.private_data.disclosure import PublicFile, require_consent
 
 NAMES = ("fuel.csv", "budget", "memory_bytes.txt", "replicas", "script")
 

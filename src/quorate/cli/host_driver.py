@@ -44,7 +44,7 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
     from quorate.cli.options.bundle_options import HostedResultOptions
     from quorate.cli.options.job_options import JobOptions
     from quorate.publishing.project_record import ProjectRecord
-    from quorate.publishing.project_runs import ProjectChoices
+    from quorate.publishing.projects.project_runs import ProjectChoices
 
     options = _read_options(order.options[0], JobOptions)
     wanted = _read_options(order.options[1], HostedResultOptions)

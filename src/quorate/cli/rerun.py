@@ -25,11 +25,11 @@ from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.serialization.codec import encode
-from quorate.publishing import rerunning
 from quorate.publishing.differences import describe_numbers
 from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_bundle_terms
-from quorate.publishing.rerun_inputs import ReaderInputs
-from quorate.publishing.rerunning import RerunChoices, RerunEnd, RerunResult
+from quorate.publishing.reruns import rerunning
+from quorate.publishing.reruns.rerun_inputs import ReaderInputs
+from quorate.publishing.reruns.rerunning import RerunChoices, RerunEnd, RerunResult
 
 DIFFERENCES_SHOWN = 3
 LOG_LINES_SHOWN = 5

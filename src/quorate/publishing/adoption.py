@@ -17,13 +17,19 @@ from quorate.bundle.writer import add_evidence, write_bundle
 from quorate.errors import BadBundle, Fix, Options, PolicyRefused, WrongKey
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.publishing import decisions, withholding
 from quorate.publishing.citation import CITATION_FILE, read_citation
-from quorate.publishing.decisions import Consent
-from quorate.publishing.derived_outputs import decide, find_private_steps, is_among, list_derived, list_other_names
-from quorate.publishing.disclosure import LOG, STDOUT, PublicFile, require_consent
 from quorate.publishing.large_copies import draft_large_folder
 from quorate.publishing.making import MadeBundle
+from quorate.publishing.private_data import decisions, withholding
+from quorate.publishing.private_data.decisions import Consent
+from quorate.publishing.private_data.derived_outputs import (
+    decide,
+    find_private_steps,
+    is_among,
+    list_derived,
+    list_other_names,
+)
+from quorate.publishing.private_data.disclosure import LOG, STDOUT, PublicFile, require_consent
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_view import is_users_file
 from quorate.publishing.signing_key import load_signing_key

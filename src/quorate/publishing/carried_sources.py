@@ -34,9 +34,9 @@ from quorate.model.units import MIB
 from quorate.publishing.leaks.search import LeakSearch
 from quorate.publishing.licenses import has_free_license
 from quorate.publishing.packages import list_by_cause, list_sources
+from quorate.publishing.private_data.withholding import has_copy
 from quorate.publishing.progress import Progress
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.withholding import has_copy
 
 SOURCES_BYTES_MAX = 64 * MIB
 """The total for one bundle. The smallest sources are taken first."""

@@ -14,7 +14,7 @@ from quorate.errors import InvalidField, UserError, quote_word
 from quorate.files.saved_text import read_text
 from quorate.files.user_notes import ImportantNote
 from quorate.model.units import MIB
-from quorate.publishing.disclosure import find_ignored
+from quorate.publishing.private_data.disclosure import find_ignored
 from quorate.publishing.progress import Progress
 
 CITATION_FILE = "CITATION.cff"

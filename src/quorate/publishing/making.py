@@ -51,9 +51,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB, Millis
-from quorate.publishing import withholding
 from quorate.publishing.carried_sources import carry_sources, restore_sources
-from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.large_copies import (
     describe_large_inputs,
@@ -64,6 +62,8 @@ from quorate.publishing.large_copies import (
 from quorate.publishing.needed_limits import choose_limits
 from quorate.publishing.open_editions import warn_of_open_edition
 from quorate.publishing.packages import carry_own_wheels
+from quorate.publishing.private_data import withholding
+from quorate.publishing.private_data.derived_outputs import require_none_withheld
 from quorate.publishing.progress import Progress
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, draft_run, read_run, require_bundle_terms
 from quorate.publishing.signing_key import load_signing_key, prepare_signing

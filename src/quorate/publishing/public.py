@@ -19,8 +19,8 @@ from quorate.files.user_notes import StatusNote
 if TYPE_CHECKING:
     from quorate.bundle.verify import BundleCheck
     from quorate.publishing.making import MadeBundle
-    from quorate.publishing.project_runs import ProjectChoices
-    from quorate.publishing.rerunning import RerunResult, Risk
+    from quorate.publishing.projects.project_runs import ProjectChoices
+    from quorate.publishing.reruns.rerunning import RerunResult, Risk
     from quorate.publishing.saved_command import SavedCommand
     from quorate.scripts.request import RunRequest
 
@@ -93,9 +93,9 @@ def make_bundle(
         made = quorate.make_bundle("study.py", "study.zip", files=["visits.csv"])
         print(made.signer, [file.path for file in made.report.data])
     """
-    from quorate.publishing.decisions import Consent, read_decisions, save_before_run
     from quorate.publishing.making import require_script, require_typed_programs
-    from quorate.publishing.project_bundles import ProjectBundleMaker
+    from quorate.publishing.private_data.decisions import Consent, read_decisions, save_before_run
+    from quorate.publishing.projects.project_bundles import ProjectBundleMaker
     from quorate.publishing.saved_command import SavedCommand
 
     _require_type(str | os.PathLike, "a path", script=script, bundle=bundle)
@@ -144,7 +144,7 @@ def _make_recipe(
     """Return the request for these arguments and the options of `quorate.toml`, and the choice of its clock."""
     from quorate.client.wall_clock import now_ms
     from quorate.publishing import recipes
-    from quorate.publishing.project_runs import ProjectChoices
+    from quorate.publishing.projects.project_runs import ProjectChoices
     from quorate.texts.strict_parsers import ms_of
 
     typed = {
@@ -242,8 +242,8 @@ def rerun_bundle(
         again = quorate.rerun_bundle("study.zip")
         print(again.same, [difference.summary for difference in again.differences])
     """
-    from quorate.publishing.rerun_inputs import ReaderInputs
-    from quorate.publishing.rerunning import RerunChoices, Risk, rerun
+    from quorate.publishing.reruns.rerun_inputs import ReaderInputs
+    from quorate.publishing.reruns.rerunning import RerunChoices, Risk, rerun
 
     _require_type(str | os.PathLike, "a path", bundle=bundle)
     require_local(out, "out")

@@ -45,9 +45,13 @@ from quorate.publishing.differences import hash_salted
 from quorate.publishing.large_copies import LargeFolderDraft, fetch_data_set, require_space_beside
 from quorate.publishing.needed_limits import lower_output_limit
 from quorate.publishing.packages import carry_own_wheels
+from quorate.publishing.private_data.withholding import (
+    require_no_copies,
+    require_no_copies_in_large_file,
+    require_no_secret_inputs,
+)
 from quorate.publishing.project_view import is_users_file
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run, require_bundle_terms
-from quorate.publishing.withholding import require_no_copies, require_no_copies_in_large_file, require_no_secret_inputs
 from quorate.texts.strict_parsers import time_text
 from quorate.verify.methods import OWN, method_of
 

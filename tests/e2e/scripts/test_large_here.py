@@ -22,7 +22,7 @@ from quorate.client.local.local_run import in_lane_here, run_here
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.errors import InvalidField
 from quorate.model.units import MIB
-from quorate.publishing.project_bundles import ProjectBundleMaker
+from quorate.publishing.projects.project_bundles import ProjectBundleMaker
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.guest.starter import for_socket
-from quorate.publishing.checkouts import check_network_attempts
+from quorate.publishing.reruns.checkouts import check_network_attempts
 from quorate.scripts.request import RunRequest
 
 

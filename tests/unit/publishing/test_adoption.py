@@ -23,8 +23,8 @@ from quorate.bundle.format import sha256_of
 from quorate.bundle.verify import verify_bundle
 from quorate.errors import BadBundle, PolicyRefused, QuorateError, WrongKey
 from quorate.publishing.adoption import LocalProject, adopt_bundle, adopt_signature
-from quorate.publishing.decisions import Consent, read_decisions
-from quorate.publishing.withholding import read_salts, write_opening
+from quorate.publishing.private_data.decisions import Consent, read_decisions
+from quorate.publishing.private_data.withholding import read_salts, write_opening
 
 SIGNED = files_of("signed")
 MADE = forged(SIGNED)

@@ -12,8 +12,8 @@ import pytest
 from PIL import Image, PngImagePlugin
 from tests.support.long_mode import FRESH
 
-from quorate.publishing import author_results
-from quorate.publishing.author_results import NOT_COMPARED, describe_real_difference
+from quorate.publishing.projects import author_results
+from quorate.publishing.projects.author_results import NOT_COMPARED, describe_real_difference
 
 CLOCK_MS = 1_709_294_400_000
 """Noon of Friday, 1 March 2024."""

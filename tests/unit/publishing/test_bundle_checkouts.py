@@ -11,9 +11,9 @@ from quorate.bundle.format import RecipeFileTime
 from quorate.bundle.reader import open_bundle
 from quorate.client.results.array_elements import Element
 from quorate.errors import InvalidField, PolicyRefused
-from quorate.publishing.checkouts import Checkout, read_checkout, replace_files
 from quorate.publishing.differences import NumberDifferences, find_differences
 from quorate.publishing.recipe_runs import RecipeRun
+from quorate.publishing.reruns.checkouts import Checkout, read_checkout, replace_files
 
 MODULE = ".packages/mylib/__init__.py"
 

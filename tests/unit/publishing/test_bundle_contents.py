@@ -14,11 +14,11 @@ from quorate.bundle.format import InputFile, StepFiles, decode_recipe, sha256_of
 from quorate.client.results.array_elements import Element
 from quorate.errors import BadText, InvalidField, PolicyRefused
 from quorate.files.job_paths import job_folders
-from quorate.publishing.bundle_contents import BundleContents
-from quorate.publishing.decisions import Consent, read_decisions, save_before_run, save_disclosed
-from quorate.publishing.derived_outputs import list_derived, require_none_withheld
 from quorate.publishing.making import require_result
+from quorate.publishing.private_data.decisions import Consent, read_decisions, save_before_run, save_disclosed
+from quorate.publishing.private_data.derived_outputs import list_derived, require_none_withheld
 from quorate.publishing.project_record import ProjectRecord
+from quorate.publishing.projects.bundle_contents import BundleContents
 from quorate.publishing.recipe_runs import RecipeRun
 
 RECIPE = decode_recipe(files_of("signed")["recipe.json"])

@@ -8,7 +8,7 @@ from tests.support.bundle_specimens import FROZEN, KEY, files_of, forged, packed
 from quorate.bundle.format import InputFile, sha256_of
 from quorate.bundle.verify import verify_bundle
 from quorate.errors import InvalidField, WrongKey
-from quorate.publishing.withholding import require_withheld_file
+from quorate.publishing.private_data.withholding import require_withheld_file
 from quorate.publishing.writing import require_free_place
 
 

@@ -32,12 +32,12 @@ from quorate.errors import PolicyRefused
 from quorate.files.user_notes import ImportantNote, VersionNote
 from quorate.model.runs.large_files import LargeFile
 from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE
-from quorate.publishing import rerunning
 from quorate.publishing.large_copies import describe_large_inputs, draft_large_folder
 from quorate.publishing.notebooks import strip_outputs
+from quorate.publishing.private_data.withholding import write_opening
 from quorate.publishing.recipe_runs import RecipeRun
+from quorate.publishing.reruns import rerunning
 from quorate.publishing.version_changes import list_version_changes
-from quorate.publishing.withholding import write_opening
 from quorate.publishing.writing import FormatAdditions, publish
 
 PRIVATE = b"name,age\nAda,41\n"

@@ -9,7 +9,7 @@ import pytest
 from tests.support.scripts import write
 
 from quorate.errors import PolicyRefused
-from quorate.publishing.disclosure import PublicFile, require_consent
+from quorate.publishing.private_data.disclosure import PublicFile, require_consent
 from quorate.scripts.excluded_files import describe_secret
 
 VALUE = "made-up-7Qz41Lm90vXw"

@@ -13,8 +13,8 @@ from quorate.execute.native.step_chain import read_tree
 from quorate.files.job_paths import job_folders
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.trap import RunStatus
-from quorate.publishing.probes import SINGLE_PROBES_MAX, judge_probe, list_probes, require_reproduced
-from quorate.publishing.step_results import StepInputs, StepRun
+from quorate.publishing.projects.probes import SINGLE_PROBES_MAX, judge_probe, list_probes, require_reproduced
+from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 FILES = {"fit.py": "code", "fit.csv": "1", "raw.csv": "2"}
 FAILED = {"status": RunStatus.NONZERO_EXIT, "exit_code": 1}

@@ -16,9 +16,9 @@ from quorate.errors import NotAllowed
 from quorate.files.user_notes import VersionNote
 from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.locks.source_lock import PackageBuild, SourceArchive
-from quorate.publishing import project_packages
-from quorate.publishing.project_lock import open_project_record
-from quorate.publishing.project_packages import ProjectPackages
+from quorate.publishing.projects import project_packages
+from quorate.publishing.projects.project_lock import open_project_record
+from quorate.publishing.projects.project_packages import ProjectPackages
 from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import read_script
 from quorate.scripts.request import RunRequest

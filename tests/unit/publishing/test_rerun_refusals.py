@@ -12,10 +12,10 @@ from quorate import errors, rerun_bundle
 from quorate.client.results.array_elements import Element
 from quorate.execute import landlock
 from quorate.execute.sandbox.backend import NAMESPACES, TRACER, VARIABLE
-from quorate.publishing import rerunning
-from quorate.publishing.rerun_inputs import ReaderInputs
-from quorate.publishing.rerun_report import require_report_place
-from quorate.publishing.rerunning import RerunChoices, RerunEnd
+from quorate.publishing.reruns import rerunning
+from quorate.publishing.reruns.rerun_inputs import ReaderInputs
+from quorate.publishing.reruns.rerun_report import require_report_place
+from quorate.publishing.reruns.rerunning import RerunChoices, RerunEnd
 from quorate.publishing.ssh_signing import sign_with_ssh_key
 
 SIGNED = files_of("signed")

@@ -10,10 +10,10 @@ from quorate.bundle.sources import trace_sources
 from quorate.errors import BadScript, UnsentFiles
 from quorate.execute.engine import Observation
 from quorate.model.runs.large_files import LargeFile, LocalFile
-from quorate.publishing.array_checks import list_warnings, require_combined
-from quorate.publishing.bundle_contents import list_step_files
-from quorate.publishing.host_checks import require_none_sought
-from quorate.publishing.step_results import StepInputs, StepRun
+from quorate.publishing.projects.array_checks import list_warnings, require_combined
+from quorate.publishing.projects.bundle_contents import list_step_files
+from quorate.publishing.projects.host_checks import require_none_sought
+from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 FILES = {"fit.py": "code", "eggs.csv": "4", ".packages/own.py": "package"}
 

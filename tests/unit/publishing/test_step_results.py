@@ -6,7 +6,7 @@ from tests.support.native_steps import SETTINGS, steps_task, with_record
 
 from quorate.execute.engine import Observation
 from quorate.model.runs.run_settings import FileTime
-from quorate.publishing.step_results import RECORDED_PATHS_MAX, StepInputs
+from quorate.publishing.projects.step_results import RECORDED_PATHS_MAX, StepInputs
 
 FOLDER = SETTINGS["folder"]
 FILES = {"fit.py": "code", "eggs.txt": "4", "sized.bin": "12", "diary.txt": "unread", "nests/a.csv": "1"}

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from tests.support.scripts import write
 
-from quorate.publishing import tex_files
+from quorate.publishing.projects import tex_files
 
 
 def test_files_that_a_job_would_not_find_are_offered_but_no_link_of_the_project(tmp_path, monkeypatch):

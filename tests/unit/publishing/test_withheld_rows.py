@@ -18,12 +18,12 @@ from quorate.bundle.reader import open_bundle
 from quorate.client.results.large_files import FolderSource, LargeContent, ResultFiles
 from quorate.errors import PolicyRefused
 from quorate.model.runs.large_files import LargeFile
-from quorate.publishing import withholding
 from quorate.publishing.leaks import rows as row_search
 from quorate.publishing.leaks import texts
 from quorate.publishing.leaks.search import LeakSearch
+from quorate.publishing.private_data import withholding
+from quorate.publishing.private_data.withholding import require_no_copies
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.withholding import require_no_copies
 
 HEADER = ["person", "name", "region", "age", "weight"]
 

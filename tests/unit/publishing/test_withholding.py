@@ -12,9 +12,9 @@ from tests.support.bundle_specimens import KEY, files_of, in_webassembly, packed
 from quorate.bundle.format import InputFile, decode_recipe, sha256_of
 from quorate.bundle.large_folder import stamp_file
 from quorate.errors import PolicyRefused, WrongKey
-from quorate.publishing import withholding
-from quorate.publishing.disclosure import PublicFile, require_numba_consent
 from quorate.publishing.leaks import texts
+from quorate.publishing.private_data import withholding
+from quorate.publishing.private_data.disclosure import PublicFile, require_numba_consent
 from quorate.publishing.recipe_runs import RecipeRun
 
 RECIPE = decode_recipe(files_of("signed")["recipe.json"])

@@ -8,7 +8,7 @@ from tests.support.scripts import write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import PolicyRefused, UnsentFiles
-from quorate.publishing.disclosure import PublicFile, require_consent
+from quorate.publishing.private_data.disclosure import PublicFile, require_consent
 
 
 @pytest.fixture(autouse=True)

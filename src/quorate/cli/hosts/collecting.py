@@ -25,9 +25,9 @@ from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.workspace import path_fault
-from quorate.publishing.decisions import Consent, read_decisions
-from quorate.publishing.project_lock import find_private_results, open_project_record
+from quorate.publishing.private_data.decisions import Consent, read_decisions
 from quorate.publishing.project_record import ProjectRecord
+from quorate.publishing.projects.project_lock import find_private_results, open_project_record
 from quorate.publishing.saved_permissions import require_link_permission
 
 _USE_OUT = "save the results elsewhere with quorate result {} --out DIR"
@@ -75,7 +75,7 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
 
 
 def _save_report(fetched: Path, ticket: Ticket, out: Path | None, *, is_json: bool) -> None:
-    from quorate.publishing.rerun_report import save_report  # a plain run should not wait for this
+    from quorate.publishing.reruns.rerun_report import save_report  # a plain run should not wait for this
 
     if not fetched.exists():
         render.note_field("note", f"--report has written nothing, because the rerun on {ticket.title} has no verdict")

@@ -27,9 +27,9 @@ from quorate.client.wall_clock import now_ms
 from quorate.execute.slurm.commands import parse_options
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.publishing.decisions import Decisions, read_decisions
-from quorate.publishing.project_lock import choose_time_zone
+from quorate.publishing.private_data.decisions import Decisions, read_decisions
 from quorate.publishing.project_record import ProjectRecord
+from quorate.publishing.projects.project_lock import choose_time_zone
 from quorate.scripts.excluded_files import is_of_tool
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
@@ -100,7 +100,7 @@ def start_rerun(bundle: Path, named: Path, options: RerunOptions, inputs: InputO
     """Rerun the bundle on the host, and return the exit code. The user has `named` it, or the archive that has it."""
     from quorate.bundle.large_folder import locate_large_folder
     from quorate.bundle.reader import open_bundle
-    from quorate.publishing.rerun_report import require_report_place
+    from quorate.publishing.reruns.rerun_report import require_report_place
 
     local = {"network": options.network, "from": inputs.from_, "packages": options.packages}
     if name := next((name for name, value in (local | {"save-packages": options.save_packages}).items() if value), ""):
@@ -194,8 +194,8 @@ def _add_record(order: Order, files: HostFiles, clock_ms: int | None, has_new_cl
 def _prepare_bundle(bundle: Path, files: HostFiles) -> list[Path]:
     """Check the bundle's place, and add its salts. Return its files, which are no part of the project."""
     from quorate.bundle.large_folder import locate_large_folder  # a plain run should not wait for these
+    from quorate.publishing.private_data.withholding import opening_beside
     from quorate.publishing.signing_key import load_signing_key
-    from quorate.publishing.withholding import opening_beside
     from quorate.publishing.writing import require_free_place
 
     require_free_place(bundle, load_signing_key())

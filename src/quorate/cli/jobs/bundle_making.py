@@ -38,11 +38,11 @@ from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.program import NATIVE
 from quorate.publishing import making
-from quorate.publishing.decisions import Consent, Decisions, read_decisions
-from quorate.publishing.derived_outputs import require_none_withheld
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
-from quorate.publishing.project_results import ProjectRun, review_old_results, save_results
-from quorate.publishing.project_runs import Project, ProjectChoices, open_project
+from quorate.publishing.private_data.decisions import Consent, Decisions, read_decisions
+from quorate.publishing.private_data.derived_outputs import require_none_withheld
+from quorate.publishing.projects.project_results import ProjectRun, review_old_results, save_results
+from quorate.publishing.projects.project_runs import Project, ProjectChoices, open_project
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.saved_permissions import remember_links
 from quorate.scripts.request import RunRequest
@@ -133,7 +133,9 @@ def run_steps(
             return _run_at_providers(project, options, where, output)
     maker = None
     if result_options.bundle:
-        from quorate.publishing.project_bundles import ProjectBundleMaker  # a plain run should not wait for this
+        from quorate.publishing.projects.project_bundles import (
+            ProjectBundleMaker,  # a plain run should not wait for this
+        )
 
         maker = ProjectBundleMaker(result_options.bundle, _gather_consent(result_options), runner.progress)
         choices = maker.extend(choices)
@@ -167,8 +169,8 @@ def run_steps(
 def _run_at_providers(project: Project, options: JobOptions, where: Destination, output: OutputOptions) -> int:
     """Have providers run the project's steps as one job and vote, and deliver its result like that of any job."""
     from quorate.cli.jobs.submission import reporting_cost, run_as_job
-    from quorate.publishing import project_jobs
-    from quorate.publishing.tex_files import list_lacked_by_products
+    from quorate.publishing.projects import project_jobs
+    from quorate.publishing.projects.tex_files import list_lacked_by_products
 
     decisions = read_decisions()
     if withheld := (*decisions.withheld, *decisions.private_outputs):  # any other file may derive from these

@@ -37,7 +37,7 @@ def refuse_withheld(inputs: Iterable[str | os.PathLike[str]], option: str) -> No
 def list_withheld() -> list[Path]:
     """Return what the quorate.toml of this directory, or of one above it, keeps private. Raises a UserError."""
     from quorate.files.project_files import SAVED_COMMAND_FILE
-    from quorate.publishing.decisions import read_decisions
+    from quorate.publishing.private_data.decisions import read_decisions
 
     places = []
     for folder in (Path.cwd(), *Path.cwd().parents):

@@ -25,8 +25,9 @@ from quorate.client.wall_clock import now_ms
 from quorate.errors import ContradictoryOptions
 from quorate.files.file_formatting import some
 from quorate.model.program import NATIVE
-from quorate.publishing import decisions, saved_permissions
+from quorate.publishing import saved_permissions
 from quorate.publishing.making import require_script, require_typed_programs
+from quorate.publishing.private_data import decisions
 from quorate.publishing.project_record import read_clock_ms
 from quorate.publishing.recipes import (
     DEFAULTS,

@@ -11,7 +11,7 @@ from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.verify import BundleCheck
 from quorate.cli.terminal import render
 from quorate.publishing.making import MadeBundle
-from quorate.publishing.rerunning import DISCLOSED_KEY
+from quorate.publishing.reruns.rerunning import DISCLOSED_KEY
 
 
 def announce_bundle(made: MadeBundle, *, is_json: bool) -> dict[str, Any]:

@@ -22,8 +22,8 @@ from quorate.environments.wheels.catalog import Catalog
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.files.user_notes import VersionNote
 from quorate.model.runs.workspace import RunFile, Workspace
-from quorate.publishing.project_lock import open_project_record
-from quorate.publishing.project_packages import ProjectPackages
+from quorate.publishing.projects.project_lock import open_project_record
+from quorate.publishing.projects.project_packages import ProjectPackages
 from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import read_script
 from quorate.scripts.request import RunRequest

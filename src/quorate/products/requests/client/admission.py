@@ -23,7 +23,7 @@ from quorate.model.runs.workspace import PACKAGES
 from quorate.products.requests.client.published import OwnDescription, digest_salted, list_published
 from quorate.products.requests.client.request_files import OpenedRequest, name_description_file
 from quorate.products.requests.rules.description import Description, open_description
-from quorate.publishing.checkouts import find_job_path
+from quorate.publishing.reruns.checkouts import find_job_path
 from quorate.scripts.steps.entered_environments import FACTS_FILE
 from quorate.texts.strict_parsers import time_text
 

@@ -42,8 +42,8 @@ from quorate.products.requests.rules.description import (
     parse_draft,
 )
 from quorate.products.requests.rules.documents import sign_document
+from quorate.publishing.private_data.withholding import SALT_BYTES
 from quorate.publishing.signing_key import load_signing_key
-from quorate.publishing.withholding import SALT_BYTES
 
 _INVENT = "invent all of its rows, or remove the key mock to have them drawn"
 _CHANCE_MAX = 1e-4

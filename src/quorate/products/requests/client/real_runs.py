@@ -42,10 +42,10 @@ from quorate.products.requests.client.held_runs import (
 from quorate.products.requests.client.published import OwnDescription
 from quorate.products.requests.client.request_files import OpenedRequest
 from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME, name_output
-from quorate.publishing.checkouts import find_job_path
 from quorate.publishing.differences import find_differences
 from quorate.publishing.packages import prepare_packages, prepare_runtime
 from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_known_edition
+from quorate.publishing.reruns.checkouts import find_job_path
 
 SEED_BYTES = 32
 SALT_BYTES = 32

@@ -44,13 +44,8 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
-from quorate.publishing.array_checks import list_warnings
-from quorate.publishing.author_results import compare_results, tell_differences
-from quorate.publishing.bundle_contents import BundleContents
 from quorate.publishing.carried_sources import carry_sources
 from quorate.publishing.citation import CITATION_FILE, read_citation
-from quorate.publishing.confirmation import Mismatch, StepChecker, Verdict
-from quorate.publishing.decisions import Consent, save_disclosed
 from quorate.publishing.differences import find_differences
 from quorate.publishing.large_copies import describe_large_inputs, require_space_beside, stamp_local_files
 from quorate.publishing.making import (
@@ -64,16 +59,21 @@ from quorate.publishing.making import (
 from quorate.publishing.needed_limits import choose_limits
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.open_editions import warn_of_open_edition
-from quorate.publishing.probes import assume_absent, list_old_results
+from quorate.publishing.private_data.decisions import Consent, save_disclosed
+from quorate.publishing.private_data.withholding import require_no_secret_settings, withhold
 from quorate.publishing.processors import name_used_sandbox, recall_instructions
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import LastBundle, ProjectRecord
-from quorate.publishing.project_results import ProjectRun, save_results
-from quorate.publishing.project_runs import Project, ProjectChoices, open_project
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
+from quorate.publishing.projects.array_checks import list_warnings
+from quorate.publishing.projects.author_results import compare_results, tell_differences
+from quorate.publishing.projects.bundle_contents import BundleContents
+from quorate.publishing.projects.confirmation import Mismatch, StepChecker, Verdict
+from quorate.publishing.projects.probes import assume_absent, list_old_results
+from quorate.publishing.projects.project_results import ProjectRun, save_results
+from quorate.publishing.projects.project_runs import Project, ProjectChoices, open_project
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
 from quorate.publishing.version_changes import list_version_changes
-from quorate.publishing.withholding import require_no_secret_settings, withhold
 from quorate.publishing.writing import FormatAdditions, require_acceptable_recipe
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest

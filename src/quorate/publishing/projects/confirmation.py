@@ -36,12 +36,12 @@ from quorate.model.locks.source_lock import SourceLock
 from quorate.model.runs.large_files import LargeFile
 from quorate.model.runs.trap import RunStatus
 from quorate.publishing.differences import Difference, find_differences
-from quorate.publishing.probes import Finding, Probe, judge_probe, list_probes, require_reproduced
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_results import ProjectRun
+from quorate.publishing.projects.probes import Finding, Probe, judge_probe, list_probes, require_reproduced
+from quorate.publishing.projects.project_results import ProjectRun
+from quorate.publishing.projects.step_results import StepInputs, StepRun
 from quorate.publishing.recipe_runs import RecipeRun, draft_run
-from quorate.publishing.step_results import StepInputs, StepRun
 
 _ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}")
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from quorate.errors import Fix, Options, UnsentFiles
 from quorate.execute.native.step_chain import list_recorded
 from quorate.publishing.project_view import list_parents
-from quorate.publishing.step_results import StepRun, match_patterns
+from quorate.publishing.projects.step_results import StepRun, match_patterns
 from quorate.scripts.excluded_files import has_secret_name
 
 

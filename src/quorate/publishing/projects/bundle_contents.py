@@ -41,10 +41,11 @@ from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.units import MIB
-from quorate.publishing import decisions, withholding
 from quorate.publishing.citation import CITATION_FILE
-from quorate.publishing.decisions import Consent
-from quorate.publishing.derived_outputs import (
+from quorate.publishing.leaks.search import Findings, LeakSearch
+from quorate.publishing.private_data import decisions, withholding
+from quorate.publishing.private_data.decisions import Consent
+from quorate.publishing.private_data.derived_outputs import (
     JOURNAL_SUFFIXES,
     decide,
     find_private_steps,
@@ -54,7 +55,7 @@ from quorate.publishing.derived_outputs import (
     list_other_names,
     name_database,
 )
-from quorate.publishing.disclosure import (
+from quorate.publishing.private_data.disclosure import (
     LOG,
     STDOUT,
     PublicFile,
@@ -62,13 +63,12 @@ from quorate.publishing.disclosure import (
     require_consent,
     require_numba_consent,
 )
-from quorate.publishing.leaks.search import Findings, LeakSearch
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.project_view import is_users_file, list_parents
+from quorate.publishing.projects.project_results import ProjectRun
+from quorate.publishing.projects.step_results import StepRun
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.step_results import StepRun
 from quorate.publishing.writing import describe_outcome, require_acceptable_recipe
 from quorate.scripts.job_files import placed
 from quorate.scripts.languages.latex.language import TEXT_SUFFIXES

@@ -41,17 +41,18 @@ from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.model.runs.step_array import ARRAY_FILE, StepArray
 from quorate.model.runs.trap import RunStatus
-from quorate.publishing import first_use, packages
-from quorate.publishing.checkouts import check_network_attempts, check_new_files, matches_placeholder
+from quorate.publishing import packages
 from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.large_copies import read_published_files
 from quorate.publishing.needed_limits import check_memory, require_room_on_providers, require_space_for_results
 from quorate.publishing.processors import describe_doubt, measure_instructions, name_used_sandbox
 from quorate.publishing.progress import Progress
 from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_known_edition
-from quorate.publishing.rerun_inputs import GivenInputs, ReaderInputs, gather_inputs
-from quorate.publishing.rerun_report import RerunFacts, render_report, require_report_place, save_report
-from quorate.publishing.seed_effect import SeedEffect, judge_seed
+from quorate.publishing.reruns import first_use
+from quorate.publishing.reruns.checkouts import check_network_attempts, check_new_files, matches_placeholder
+from quorate.publishing.reruns.rerun_inputs import GivenInputs, ReaderInputs, gather_inputs
+from quorate.publishing.reruns.rerun_report import RerunFacts, render_report, require_report_place, save_report
+from quorate.publishing.reruns.seed_effect import SeedEffect, judge_seed
 from quorate.publishing.signing_key import load_signing_key, prepare_signing
 from quorate.publishing.writing import describe_outcome
 

@@ -16,9 +16,9 @@ from pathlib import Path
 from quorate.files.file_formatting import printable
 from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter.matplotlib_files import MATPLOTLIB_CONFIG
-from quorate.publishing.outside_files import OutsideFiles
 from quorate.publishing.progress import Progress
-from quorate.publishing.project_results import ProjectRun
+from quorate.publishing.projects.outside_files import OutsideFiles
+from quorate.publishing.projects.project_results import ProjectRun
 
 FONT_LIST_S = 20
 _SETTING = re.compile(rb"(?m)^[ \t]*(?!backend\b)\w")

@@ -33,10 +33,10 @@ from quorate.model.runs.step_array import ARRAY_FILE
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunFile
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.project_results import ProjectRun
-from quorate.publishing.project_runs import name_step
 from quorate.publishing.project_view import is_users_file, list_parents
-from quorate.publishing.step_results import StepInputs, StepRun
+from quorate.publishing.projects.project_results import ProjectRun
+from quorate.publishing.projects.project_runs import name_step
+from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 
 def draft_job(run: ProjectRun) -> Draft:

@@ -15,9 +15,9 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter.latex import LOG_SUFFIXES, TEX_INPUTS
-from quorate.publishing.outside_files import OutsideFiles
 from quorate.publishing.progress import Progress
-from quorate.publishing.project_results import ProjectRun
+from quorate.publishing.projects.outside_files import OutsideFiles
+from quorate.publishing.projects.project_results import ProjectRun
 
 SEARCH_S = 20
 LOG_END_BYTES = 8000

@@ -25,15 +25,15 @@ from quorate.files.job_paths import name_of
 from quorate.files.project_files import LOCK_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
-from quorate.publishing.author_results import compare_results
-from quorate.publishing.decisions import read_decisions
 from quorate.publishing.making import LocalRunner
+from quorate.publishing.private_data.decisions import read_decisions
 from quorate.publishing.progress import Progress
-from quorate.publishing.project_lock import find_private_results
 from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, hash_file
 from quorate.publishing.project_view import ProjectView, list_parents
+from quorate.publishing.projects.author_results import compare_results
+from quorate.publishing.projects.project_lock import find_private_results
+from quorate.publishing.projects.step_results import StepRun, match_patterns
 from quorate.publishing.saved_permissions import remember_links, require_link_permission
-from quorate.publishing.step_results import StepRun, match_patterns
 from quorate.scripts.request import RunRequest
 from quorate.scripts.tracked_files import list_tracked
 

@@ -14,8 +14,8 @@ from quorate.bundle.format import StepFiles
 from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import plural, printable, some
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
-from quorate.publishing.decisions import Consent, Select, read_decisions
-from quorate.publishing.disclosure import STDOUT, list_undisclosed
+from quorate.publishing.private_data.decisions import Consent, Select, read_decisions
+from quorate.publishing.private_data.disclosure import STDOUT, list_undisclosed
 
 NAMES_MAX = 30
 """With more files than this, the author sees one line for those of a kind."""

@@ -42,10 +42,10 @@ from quorate.files.private import replace_file
 from quorate.files.saved_text import read_text
 from quorate.files.zip_archives import ZIP_MAGIC
 from quorate.model.runs.workspace import PACKAGES
-from quorate.publishing.disclosure import STDOUT
 from quorate.publishing.leaks.search import read_beginning
 from quorate.publishing.leaks.texts import unpack
 from quorate.publishing.leaks.values import Leak
+from quorate.publishing.private_data.disclosure import STDOUT
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.scripts.excluded_files import KEY_FILE_BYTES, PRIVATE_KEY, has_password_in_address, has_secret_name
 
@@ -152,7 +152,7 @@ def require_withheld_file(file: InputFile, content: bytes, salts: Mapping[str, s
 def require_no_secret_inputs(run: RecipeRun) -> None:
     """Raise PolicyRefused if the bundle would publish a key or a password, or would withhold code.
 
-    This is for runs whose files have not passed `quorate.publishing.disclosure.require_consent`.
+    This is for runs whose files have not passed `quorate.publishing.private_data.disclosure.require_consent`.
     """
     require_no_secret_settings(run)
     for path in list_public_inputs(run):

@@ -23,7 +23,7 @@ from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.replacement import open_replacement
 from quorate.publishing.differences import STANDARD_OUTPUT, Difference, describe_numbers
-from quorate.publishing.seed_effect import SeedEffect
+from quorate.publishing.reruns.seed_effect import SeedEffect
 
 LOG_LINES_SHOWN = 10
 _HEAD = "<!doctype html>\n<!-- Quorate rerun report of {} -->\n"

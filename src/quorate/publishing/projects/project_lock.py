@@ -13,9 +13,9 @@ from quorate.environments.projects.project import folders_above
 from quorate.errors import UserError
 from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
-from quorate.publishing.decisions import read_decisions
-from quorate.publishing.derived_outputs import is_among
 from quorate.publishing.lock_file import FORMAT, ZONE_NAME, Entries, Result, parse_lock, read_lock, write_lock
+from quorate.publishing.private_data.decisions import read_decisions
+from quorate.publishing.private_data.derived_outputs import is_among
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import (
     ARGUMENTS_BYTES,

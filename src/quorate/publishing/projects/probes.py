@@ -28,9 +28,9 @@ from quorate.guest.starter.matplotlib_files import MATPLOTLIB_CONFIG
 from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.model.runs.trap import RunStatus
 from quorate.publishing.project_record import hash_file
-from quorate.publishing.project_results import ProjectRun
 from quorate.publishing.project_view import list_parents
-from quorate.publishing.step_results import StepInputs, StepRun
+from quorate.publishing.projects.project_results import ProjectRun
+from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 SINGLE_PROBES_MAX = 6
 """Of each step, so many inputs are hidden one at a time, the newest first. One more probe hides all others together."""

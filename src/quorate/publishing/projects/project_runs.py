@@ -61,20 +61,20 @@ from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE, Step
 from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import HOUR_MS, MIB, Millis
-from quorate.publishing.array_checks import list_warnings, require_combined
-from quorate.publishing.author_results import tell_differences
-from quorate.publishing.figure_files import find_figure_files
-from quorate.publishing.host_checks import require_none_sought
 from quorate.publishing.making import LocalRunner
-from quorate.publishing.outside_files import offer_copies
-from quorate.publishing.project_lock import open_project_record
-from quorate.publishing.project_packages import ProjectPackages
 from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs
-from quorate.publishing.project_results import ProjectRun, check_links, review_old_results
 from quorate.publishing.project_view import READ_BY_PRODUCTS, ProjectView, is_users_file, show_project
+from quorate.publishing.projects.array_checks import list_warnings, require_combined
+from quorate.publishing.projects.author_results import tell_differences
+from quorate.publishing.projects.figure_files import find_figure_files
+from quorate.publishing.projects.host_checks import require_none_sought
+from quorate.publishing.projects.outside_files import offer_copies
+from quorate.publishing.projects.project_lock import open_project_record
+from quorate.publishing.projects.project_packages import ProjectPackages
+from quorate.publishing.projects.project_results import ProjectRun, check_links, review_old_results
+from quorate.publishing.projects.step_results import StepInputs, StepResult, StepRun
+from quorate.publishing.projects.tex_files import explain_tex_failure, find_tex_files, list_lacked_by_products
 from quorate.publishing.recipe_runs import require_bundle_terms
-from quorate.publishing.step_results import StepInputs, StepResult, StepRun
-from quorate.publishing.tex_files import explain_tex_failure, find_tex_files, list_lacked_by_products
 from quorate.scripts.job_files import named_as
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE

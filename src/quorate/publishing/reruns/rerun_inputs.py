@@ -16,7 +16,10 @@ from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.step_array import ARRAY_FILE
 from quorate.model.runs.workspace import PACKAGES, RunFile
-from quorate.publishing.checkouts import (
+from quorate.publishing.differences import SaltedDigest
+from quorate.publishing.private_data.withholding import read_salts, require_withheld_file
+from quorate.publishing.recipe_runs import RecipeRun
+from quorate.publishing.reruns.checkouts import (
     Checkout,
     find_job_path,
     find_large_input,
@@ -24,9 +27,6 @@ from quorate.publishing.checkouts import (
     read_further_modules,
     replace_files,
 )
-from quorate.publishing.differences import SaltedDigest
-from quorate.publishing.recipe_runs import RecipeRun
-from quorate.publishing.withholding import read_salts, require_withheld_file
 from quorate.scripts.job_files import listed, placed
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX, write_command_launcher, write_launcher
 from quorate.scripts.languages.table import COMMAND_TYPES

@@ -9,7 +9,7 @@ from quorate.execute.native.step_chain import list_outputs
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
-from quorate.publishing.step_results import StepRun
+from quorate.publishing.projects.step_results import StepRun
 
 
 def require_combined(steps: Sequence[StepRun]) -> None:

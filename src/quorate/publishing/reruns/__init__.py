@@ -1,0 +1,1 @@
+"""Runs the recipe of a bundle again, and reports what differs. Begin at `rerunning`."""
