@@ -13,9 +13,9 @@ from tests.support.loopback_index import built, loopback_index
 from tests.support.native import STORE, native_visible
 
 from quorate.errors import InvalidField, QuotaReached
-from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Limits
+from quorate.execute.limits.allowance import Allowance, Cap
 from quorate.execute.native.command import LINKS
 from quorate.execute.native.job_packages import RECIPE
 from quorate.execute.native.local_tools import ZSTD_WHEEL

@@ -17,8 +17,9 @@ from tests.support.network import children
 from tests.support.spread import all_serve, invitation, join
 
 from quorate.errors import UnsupportedMachine
-from quorate.execute import child_process, idle_group
-from quorate.execute.cpu_share import cpu_s_of
+from quorate.execute import child_process
+from quorate.execute.limits import idle_group
+from quorate.execute.limits.cpu_share import cpu_s_of
 from quorate.node.deployment.processes import recorded
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.skipif(bool(lacking()), reason=lacking())]

@@ -16,7 +16,7 @@ from tests.support.loopback_index import built, loopback_index
 from tests.support.native import STORE, native_task, native_visible
 
 from quorate.errors import DiskFull, InvalidField, QuotaReached, UnsupportedMachine
-from quorate.execute.allowance import Allowance, Cap
+from quorate.execute.limits.allowance import Allowance, Cap
 from quorate.execute.native import install
 from quorate.execute.native.command import script_command
 from quorate.execute.native.install import add_native, remove_native

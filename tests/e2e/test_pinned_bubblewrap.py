@@ -14,7 +14,7 @@ from tests.support.meshes import until
 from tests.support.native import STORE, native_task, native_visible
 
 from quorate.errors import WorldError
-from quorate.execute.cpu_share import WHOLE_CORE
+from quorate.execute.limits.cpu_share import WHOLE_CORE
 from quorate.execute.native.engine import NativeScripts, OfferedScripts
 from quorate.execute.native.install import add_native, install_root
 from quorate.execute.native.selftest import self_test

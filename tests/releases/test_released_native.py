@@ -21,10 +21,10 @@ from tests.support.runtimes import needs_runtime, runtime_pool
 import quorate
 from quorate.crypto.digests import blob_digest
 from quorate.execute.arrays import Arrays
-from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import Engine, Execution, Module
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds import kind_of
+from quorate.execute.limits.cpu_share import WHOLE_CORE
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import SECOND_EDITION, require_edition
 from quorate.execute.native.engine import OfferedScripts

@@ -19,10 +19,10 @@ from tests.support.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadSeal, NotWasm
-from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.arrays import Arrays
 from quorate.execute.cluster.engine import RayEngine
 from quorate.execute.engine import COMMAND, FUEL_MAX, Batch, Limits, Task
+from quorate.execute.limits.allowance import Allowance, Cap
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.runs.trap import RunStatus

@@ -73,7 +73,7 @@ def add(
 def install_runtime(name: str, wheel: Path | None = None) -> tuple[Program, bytes]:
     """Install and test the runtime `name`, from the file `wheel` if given. Return its program and its description."""
     from quorate.client.transport.package_download import from_peers
-    from quorate.execute.machine_memory import memory_available
+    from quorate.execute.limits.machine_memory import memory_available
     from quorate.execute.native.install import add_native
     from quorate.execute.native.program import NO_WHEELS, native_program
     from quorate.execute.native.store import NativeStore

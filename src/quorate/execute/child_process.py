@@ -22,7 +22,7 @@ from typing import Any
 
 from quorate.errors import MalformedBytes
 from quorate.execute import frames
-from quorate.execute.idle_group import IDLE_GROUP
+from quorate.execute.limits.idle_group import IDLE_GROUP
 from quorate.model.units import MIB
 
 PYTHON = (sys.executable, "-I", "-B")

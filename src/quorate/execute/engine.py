@@ -12,7 +12,7 @@ import msgspec
 
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
-from quorate.execute.allowance import Allowance
+from quorate.execute.limits.allowance import Allowance
 from quorate.model.job_parts.dataset import DATA_BYTES_MAX
 from quorate.model.program import FIRST_ENGINE, TIER_LIMITS
 from quorate.model.runs.large_files import LocalFile

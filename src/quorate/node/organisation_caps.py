@@ -5,7 +5,7 @@ The ledger says who belongs to which, and from when the caps hold. Only the prov
 
 from __future__ import annotations
 
-from quorate.execute.allowance import Allowance, Cap
+from quorate.execute.limits.allowance import Allowance, Cap
 from quorate.model.networks.governance import FOUNDER
 from quorate.model.networks.organisations import Organisations
 from quorate.model.protocols import RULES

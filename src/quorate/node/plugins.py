@@ -7,9 +7,9 @@ from typing import NamedTuple, Protocol
 from quorate.crypto.wrapping import SealKey
 from quorate.execute.core_limit import CoreLimit
 from quorate.execute.engine import Engine
+from quorate.execute.limits.resident_memory import ResidentMemory
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.resident_memory import ResidentMemory
 from quorate.execute.runtimes.store import RuntimeStore
 from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.home.config import NodeConfig

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from quorate.errors import NotAMember
-from quorate.execute.cpu_share import LOOK_S, CpuAccount
+from quorate.execute.limits.cpu_share import LOOK_S, CpuAccount
 from quorate.home.config import REPLACED, NodeConfig
 from quorate.home.paths import is_local
 from quorate.model.nodes.device_profiles import DeviceProfile, profile_named
@@ -89,7 +89,7 @@ def _export_spans(node: Node) -> None:
 
 
 async def keep_to(profile: DeviceProfile) -> None:
-    """Holds the process of a node to its device profile. Its guests have caps of their own (`execute/cpu_share.py`).
+    """Holds the process of a node to its device profile. Its guests have caps of their own (`execute/limits/cpu_share.py`).
     Runs as long as the node. Only the soft limit is lowered, because each worker sets its own."""
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     if soft == resource.RLIM_INFINITY or soft > profile.memory_bytes:

@@ -31,10 +31,10 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, WorldError
 from quorate.execute.containers.engine import Containers
 from quorate.execute.core_limit import CoreLimit, WithCoreLimit
-from quorate.execute.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
-from quorate.execute.idle_group import IDLE_GROUP
+from quorate.execute.limits.cpu_share import WHOLE_CORE, Governor
+from quorate.execute.limits.idle_group import IDLE_GROUP
 from quorate.execute.models.selftest import lack_in_turn
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.execute.models.workers import ModelWorker

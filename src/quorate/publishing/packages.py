@@ -20,7 +20,7 @@ from quorate.bundle.job_values import build_lock, find_runtime
 from quorate.client.drafting.lane_choice import prepare_machine
 from quorate.client.transport.package_download import from_peers
 from quorate.errors import MissingPackage, UnsupportedMachine, WorldError
-from quorate.execute.machine_memory import memory_available
+from quorate.execute.limits.machine_memory import memory_available
 from quorate.execute.native import host_requirements
 from quorate.execute.native.install import copy_root_packages, list_root_files
 from quorate.execute.native.store import NativeStore

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.errors import QuotaReached
-from quorate.execute.allowance import Allowance, Cap
+from quorate.execute.limits.allowance import Allowance, Cap
 from quorate.model.units import HOUR_MS, MINUTE_MS
 
 

@@ -11,10 +11,10 @@ from tests.support.pools import worker_pools
 from tests.support.wasi_guest import CallingGuest
 from tests.unit.execute.test_pool import NEEDS_JAIL, SPIN, task
 
-from quorate.execute.cpu_share import Governor, cpu_s_of
 from quorate.execute.engine import Limits
+from quorate.execute.limits.cpu_share import Governor, cpu_s_of
+from quorate.execute.limits.token_bucket import TokenBucket
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.token_bucket import TokenBucket
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.runs.trap import RunStatus, common_failure, is_votable
 from quorate.model.units import MIB

@@ -17,8 +17,8 @@ from tests.support.pools import worker_pools
 from quorate.crypto.digests import blob_digest
 from quorate.errors import MalformedBytes, MalformedModule, QuotaReached, TooLarge
 from quorate.execute import worker_jail
-from quorate.execute.allowance import Allowance, Cap
 from quorate.execute.engine import Module, Task
+from quorate.execute.limits.allowance import Allowance, Cap
 from quorate.execute.pool import precompile
 from quorate.execute.pool.compiler import compile_module
 from quorate.execute.pool.folder_lock import FolderLock

@@ -7,8 +7,8 @@ from functools import partial
 import pytest
 
 from quorate.errors import WorldError
-from quorate.execute import machine_memory, resident_memory
-from quorate.execute.resident_memory import Resident, ResidentMemory
+from quorate.execute.limits import machine_memory, resident_memory
+from quorate.execute.limits.resident_memory import Resident, ResidentMemory
 from quorate.model.units import MIB
 from quorate.products.services.client.release_builder import NATIVE_MEMORY_BYTES, NATIVE_STATE_BYTES
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.execute import machine_memory
-from quorate.execute.machine_memory import memory_available, memory_for_a_guest, memory_total
+from quorate.execute.limits import machine_memory
+from quorate.execute.limits.machine_memory import memory_available, memory_for_a_guest, memory_total
 from quorate.model.units import MIB
 from quorate.node.roles.provider import available_memory
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from quorate.errors import QuotaReached
 from quorate.execute.engine import Execution, Glimpse, Limits, Task
-from quorate.execute.resident_memory import Resident
+from quorate.execute.limits.resident_memory import Resident
 from quorate.model.program import NATIVE
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB, Digest

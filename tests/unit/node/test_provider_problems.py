@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorate.cli.machines.network_upgrade import release_cells, say_protocol
-from quorate.execute import machine_memory
+from quorate.execute.limits import machine_memory
 from quorate.execute.native import engine
 from quorate.execute.runtimes.published import runtime_named
 from quorate.execute.runtimes.store import KEY_FILE, PASSED, RuntimeStore, mark_of, parts_of

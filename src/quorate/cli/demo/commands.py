@@ -174,7 +174,7 @@ async def _try_native(narrator: Narrator) -> str:
 
 
 def add_runtime(narrator: Narrator) -> None:
-    from quorate.execute.machine_memory import memory_available
+    from quorate.execute.limits.machine_memory import memory_available
     from quorate.execute.runtimes.install import Installer
     from quorate.execute.runtimes.published import runtime_named
     from quorate.execute.runtimes.store import RuntimeStore

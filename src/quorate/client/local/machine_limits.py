@@ -13,7 +13,7 @@ from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
 from quorate.client.local.local_result_folder import remove_leftovers
 from quorate.execute.engine import ENDLESS_MS, FUEL_MAX, LARGE_OUTPUT_BYTES_MAX
 from quorate.execute.kinds import kind_of
-from quorate.execute.machine_memory import memory_for_a_guest
+from quorate.execute.limits.machine_memory import memory_for_a_guest
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.free_space import measure_free_bytes
 from quorate.model.job import JobLimits

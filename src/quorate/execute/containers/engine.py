@@ -29,9 +29,9 @@ from quorate.execute.containers.task import (
     LargeImage,
     container_entry,
 )
-from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
+from quorate.execute.limits.cpu_share import WHOLE_CORE
 from quorate.execute.packages.cache import LIMIT_VARIABLE, SPARE_BYTES, CacheRecord, in_thread
 from quorate.execute.packages.tree_cache import TreeCache
 from quorate.execute.sandbox.backend import find_backend

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from quorate.errors import UnsupportedMachine, WorldError
 from quorate.execute.engine import Execution, Glimpse, Task
+from quorate.execute.limits.machine_memory import memory_total
 from quorate.execute.machine import image, messages, qemu
-from quorate.execute.machine_memory import memory_total
 from quorate.execute.native.install import list_root_files
 from quorate.execute.native.local_files import require_unchanged
 from quorate.execute.native.program import lock_of

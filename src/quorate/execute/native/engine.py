@@ -18,11 +18,11 @@ from typing import TypeVar
 import msgspec
 
 from quorate.errors import QuorateError, UserError, WorldError
-from quorate.execute.allowance import Allowance, charged
-from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Batch, Execution, Glimpse, RunEnd, Task
-from quorate.execute.machine_memory import memory_available
+from quorate.execute.limits.allowance import Allowance, charged
+from quorate.execute.limits.cpu_share import WHOLE_CORE
+from quorate.execute.limits.machine_memory import memory_available
 from quorate.execute.native import host_requirements
 from quorate.execute.native.command import DATA, LINKS, PYTHON, checked_lock, script_command
 from quorate.execute.native.data_sets import OpenedData

@@ -21,8 +21,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 from quorate.errors import InvalidField
-from quorate.execute.allowance import Allowance, charged
 from quorate.execute.determinism.pinning import pins_digest
+from quorate.execute.limits.allowance import Allowance, charged
 from quorate.execute.native import bytecode, latex_formats, local_tools
 from quorate.execute.native.conda_unpack import BLOCK_BYTES
 from quorate.execute.native.environment_tree import EnvironmentTree

@@ -27,7 +27,7 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 from quorate.errors import InvalidField, UnsupportedMachine
-from quorate.execute.allowance import Allowance
+from quorate.execute.limits.allowance import Allowance
 from quorate.execute.native.jailed import FILE_TIME_S
 from quorate.execute.native.jailed_local import PACKAGE_TIME_S
 from quorate.execute.native.job_packages import JobPackages, name_environment, name_root_entry

@@ -9,8 +9,8 @@ from cachetools import FIFOCache
 
 from quorate.execute import worker_jail
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON
-from quorate.execute.cpu_share import Governor
 from quorate.execute.engine import FULL, MACHINE, Batch, Task
+from quorate.execute.limits.cpu_share import Governor
 from quorate.execute.pool.child import Booking, Child
 from quorate.model.program import SECOND_ENGINE
 from quorate.model.runs.trap import RunStatus

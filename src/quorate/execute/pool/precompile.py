@@ -22,8 +22,8 @@ from cachetools import FIFOCache
 
 from quorate.errors import UserError
 from quorate.execute import frames
-from quorate.execute.allowance import Allowance, charged, turn_of
 from quorate.execute.engine import CONTRACT, Module, Task
+from quorate.execute.limits.allowance import Allowance, charged, turn_of
 from quorate.execute.pool import task_frames
 from quorate.execute.pool.compiler import CompileFailed, compile_module
 from quorate.execute.pool.folder_lock import FolderLock

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute.engine import OUTPUT_BYTES_MAX
-from quorate.execute.idle_group import IDLE_GROUP
+from quorate.execute.limits.idle_group import IDLE_GROUP
 from quorate.execute.sandbox.command import JailCommand
 from quorate.model.runs.workspace import files_bytes
 from quorate.model.units import MIB

@@ -16,9 +16,9 @@ import msgspec
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute import linux_calls
-from quorate.execute.cpu_share import CpuAccount
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Glimpse, Limits, Tail
 from quorate.execute.frames import READ_BYTES
+from quorate.execute.limits.cpu_share import CpuAccount
 from quorate.execute.sandbox import bubblewrap, disk_tree, result_files, scratch, tracer
 from quorate.execute.sandbox.backend import MACHINE, VARIABLE
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM

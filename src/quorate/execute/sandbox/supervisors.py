@@ -17,8 +17,8 @@ import msgspec
 from quorate.errors import UnsupportedMachine, WorldError
 from quorate.execute import frames
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON, Channel, ForkServer
-from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import FUEL_MAX, RUN_MS_MAX, Execution, Glimpse
+from quorate.execute.limits.cpu_share import WHOLE_CORE
 from quorate.execute.pool import task_frames
 from quorate.execute.sandbox import cgroups, messages
 from quorate.execute.sandbox.backend import TRACER, JailBackend, choose_own_backend, find_backend

@@ -14,9 +14,9 @@ from typing import Any
 from quorate.errors import UnsupportedMachine
 from quorate.execute import frames
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON
-from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import FUEL_MAX, MEMORY_BYTES_MAX, Limits
+from quorate.execute.limits.cpu_share import WHOLE_CORE
 from quorate.execute.native import command, host_requirements
 from quorate.execute.native.install import repair_runtime
 from quorate.execute.native.store import NativeStore

@@ -17,9 +17,9 @@ import msgspec
 from quorate.errors import UnsupportedMachine, WorldError
 from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import ChildProcess
-from quorate.execute.cpu_share import cpu_s_of
 from quorate.execute.engine import Execution, Task
-from quorate.execute.idle_group import IDLE_GROUP
+from quorate.execute.limits.cpu_share import cpu_s_of
+from quorate.execute.limits.idle_group import IDLE_GROUP
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.task_frames import refusal
 from quorate.execute.warm_workers.process import WARM_S, OutOfMemory, WarmWorkerEnded, WarmWorkerSetup

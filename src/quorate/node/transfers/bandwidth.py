@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from quorate.execute.token_bucket import TokenBucket
+from quorate.execute.limits.token_bucket import TokenBucket
 from quorate.jobs.requester.state import JobState
 from quorate.node.transfers.range_requests import PAUSE_S
 

@@ -17,13 +17,13 @@ from tests.support.native import native_visible
 from tests.support.wheels import wheel
 
 from quorate.errors import WorldError
+from quorate.execute.limits.resident_memory import ResidentMemory
 from quorate.execute.native import program
 from quorate.execute.native.editions import SECOND_EDITION
 from quorate.execute.native.engine import NativeScripts, OfferedScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageFiles, PackageSource
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.resident_memory import ResidentMemory
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, HeldPieces, put_folder, read_file, walk_files
 from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.locks.wheel_lock import Wheel

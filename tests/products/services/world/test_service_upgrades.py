@@ -18,7 +18,7 @@ from tests.world.test_organisation_caps import upgrade
 from tests.world.world import World
 
 from quorate import errors
-from quorate.execute.allowance import Cap
+from quorate.execute.limits.allowance import Cap
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.money import RENT_UNPAID
 from quorate.ledger.hosting import service_hosts

@@ -12,7 +12,7 @@ import msgspec
 from quorate.errors import UnsupportedMachine
 from quorate.execute.functions.added.names import find_model
 from quorate.execute.functions.catalogue import CatalogueModel, models_of
-from quorate.execute.machine_memory import memory_available, memory_for_a_guest, memory_total, power_of_two_in
+from quorate.execute.limits.machine_memory import memory_available, memory_for_a_guest, memory_total, power_of_two_in
 from quorate.execute.pool.worker_count import slots_default
 from quorate.home.config import NodeConfig
 from quorate.model.network import LIMITS_MAX

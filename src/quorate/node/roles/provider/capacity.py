@@ -17,7 +17,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import AboveCap
-from quorate.execute.machine_memory import CGROUPS, PROC, power_of_two_in
+from quorate.execute.limits.machine_memory import CGROUPS, PROC, power_of_two_in
 from quorate.files.free_space import measure_free_bytes
 from quorate.home.config import NodeConfig
 from quorate.model.nodes.device_profiles import profile_named

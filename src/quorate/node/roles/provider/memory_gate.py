@@ -21,7 +21,7 @@ from heapq import nlargest
 from quorate.errors import InvalidField, QuotaReached
 from quorate.execute.containers.task import ContainerTask
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
-from quorate.execute.resident_memory import ResidentMemory
+from quorate.execute.limits.resident_memory import ResidentMemory
 from quorate.model.program import NATIVE
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from quorate.errors import cause_and_fix
 from quorate.execute.containers.engine import Containers
-from quorate.execute.machine_memory import memory_for_a_guest, round_memory
+from quorate.execute.limits.machine_memory import memory_for_a_guest, round_memory
 from quorate.execute.native.engine import OfferedScripts
 from quorate.execute.runtimes.published import published
 from quorate.execute.runtimes.store import RuntimeStore

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.frames import ANY_SIZE
-from quorate.execute.machine_memory import memory_available
+from quorate.execute.limits.machine_memory import memory_available
 from quorate.execute.selftest_cache import pass_note, turn_at
 from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from quorate.errors import QuorateError
 from quorate.execute.child_process import PYTHON, fetch_fault
-from quorate.execute.machine_memory import memory_available
+from quorate.execute.limits.machine_memory import memory_available
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.runtimes.published import published, runtime_named
 from quorate.execute.runtimes.store import RuntimeStore

@@ -16,11 +16,11 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.crypto.digests import blob_digest
-from quorate.execute.cpu_share import WHOLE_CORE
 from quorate.execute.engine import WASM_PAGE_BYTES, Engine, Execution, Limits, Task
 from quorate.execute.kind import SELF_TEST_LIMITS, KnownProgram
 from quorate.execute.kinds import KINDS
-from quorate.execute.machine_memory import memory_for_a_guest, power_of_two_in, round_memory
+from quorate.execute.limits.cpu_share import WHOLE_CORE
+from quorate.execute.limits.machine_memory import memory_for_a_guest, power_of_two_in, round_memory
 from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.wasm.engine_fingerprint import behaviour_of, read_second_vectors
 from quorate.home.config import NodeConfig

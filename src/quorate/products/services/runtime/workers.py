@@ -13,10 +13,10 @@ from quorate.errors import QuorateError, UnsupportedMachine, WorldError
 from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import ForkServer
 from quorate.execute.engine import MEMORY_BYTES_MAX
+from quorate.execute.limits.resident_memory import ResidentMemory
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.resident_memory import ResidentMemory
 from quorate.execute.runtimes.store import KEY_FILE, RuntimeStore
 from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, locate_user_store
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, Pieces

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from quorate.errors import NotAllowed, NotServing, QuorateError
-from quorate.execute.allowance import charged, turn_of
+from quorate.execute.limits.allowance import charged, turn_of
 from quorate.hosting.head_chain import message_id
 from quorate.hosting.merkle_dag import RELEASE, RELEASE_BRANCHES_MAX, Branch, find_missing_chunks, read_release
 from quorate.model.serialization.codec import Value, decode, type_tag, type_tag_in

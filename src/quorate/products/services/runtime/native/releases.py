@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, MalformedBytes, TooLarge
-from quorate.execute.allowance import Allowance
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import FUEL_MAX, Limits
+from quorate.execute.limits.allowance import Allowance
 from quorate.execute.native import command
 from quorate.execute.native.editions import require_edition
 from quorate.execute.native.engine import NativeScripts

@@ -15,12 +15,12 @@ from msgspec.structs import replace
 from quorate.errors import MalformedBytes, QuotaReached, UnknownBlob, UserError, WorldError
 from quorate.execute import frames
 from quorate.execute.child_process import PYTHON, ChildProcess
+from quorate.execute.limits.resident_memory import Resident, ResidentMemory
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import EDITIONS
 from quorate.execute.native.engine import NativeScripts, OfferedScripts
 from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.resident_memory import Resident, ResidentMemory
 from quorate.execute.sandbox import cgroups
 from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.wasm.wasi.meter import GuestStopped

@@ -11,7 +11,7 @@ import threading
 import time
 
 from quorate.execute import linux_calls
-from quorate.execute.token_bucket import TokenBucket
+from quorate.execute.limits.token_bucket import TokenBucket
 
 WHOLE_CORE = 1000
 LOOK_S = 0.02
