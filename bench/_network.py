@@ -14,9 +14,9 @@ from _measure import (
     BUILD,
 )
 
+from quorate.home.processes import recorded
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import AS_BEFORE, Switches
-from quorate.node.deployment.processes import recorded
 
 WAL_CHANGES_AT = 8
 

@@ -62,8 +62,8 @@ class Transport(Protocol):
     The frames of one sender keep their order. They are lost if the peer is out of reach, if nobody hears frames there,
     or if this transport is closed.
 
-    `answer` sets what this node replies to each topic (`model/market/discovery.py`), in place of the last call, before or
-    after the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have
+    `answer` sets what this node replies to each topic (`model/market/discovery.py`), in place of the last call, before
+    or after the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have
     replied or after `wait_ms`. A reply may be lost or repeated. It may be forged, so it needs a signature.
 
     `set_members` names the nodes that may take part, before or after the start. From then on nobody else is heard,

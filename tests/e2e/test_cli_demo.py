@@ -21,7 +21,7 @@ from tests.support.network import until
 from tests.support.repository import ROOT
 from tests.support.runtimes import runtimes_visible
 
-from quorate.node.deployment.processes import recorded
+from quorate.home.processes import recorded
 
 pytestmark = pytest.mark.slow
 

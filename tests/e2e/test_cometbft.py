@@ -26,10 +26,10 @@ from quorate import Quorate, connect
 from quorate.adapters.consensus.cometbft.files import EngineFiles, ed25519_key_file, key_address, public_part
 from quorate.errors import LedgerHalted, WorldError
 from quorate.home.config import load_config
+from quorate.home.processes import recorded, start_time
 from quorate.model.payments.money import AccountView
 from quorate.node.deployment import control
 from quorate.node.deployment.new_network import VOTING_STAKE_MICRO
-from quorate.node.deployment.processes import recorded, start_time
 from quorate.receipt.verify import to_json
 
 pytestmark = pytest.mark.slow

@@ -30,11 +30,11 @@ from quorate.errors import (
     PortTaken,
 )
 from quorate.home.config import load_config
+from quorate.home.processes import recorded
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission.invitation import Invitation
 from quorate.node.deployment import control
 from quorate.node.deployment.join import JoinSettings, join
-from quorate.node.deployment.processes import recorded
 
 pytestmark = pytest.mark.slow
 

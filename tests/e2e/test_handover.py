@@ -22,7 +22,7 @@ from tests.support.network import until
 from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
 from quorate import connect
-from quorate.node.deployment.processes import recorded
+from quorate.home.processes import recorded
 from quorate.receipt.verify import to_json
 
 pytestmark = pytest.mark.slow

@@ -20,7 +20,7 @@ from quorate.errors import UnsupportedMachine
 from quorate.execute import child_process
 from quorate.execute.limits import idle_group
 from quorate.execute.limits.cpu_share import cpu_s_of
-from quorate.node.deployment.processes import recorded
+from quorate.home.processes import recorded
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 

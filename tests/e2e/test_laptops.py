@@ -12,7 +12,7 @@ from tests.support.hosts import bridged, lacking
 from tests.support.network import until
 from tests.support.spread import all_serve, invitation, join
 
-from quorate.node.deployment.processes import recorded
+from quorate.home.processes import recorded
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 

@@ -26,8 +26,8 @@ from quorate.crypto.tls_certificates import Authority, Lifetime, TlsKey
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import CohortTooLarge
 from quorate.files.keys import write_secret
+from quorate.home.processes import ENTRY, last_error, recorded
 from quorate.model.signing.identity import DEFAULT_SUITE
-from quorate.node.deployment.processes import ENTRY, last_error, recorded
 
 pytestmark = pytest.mark.slow
 

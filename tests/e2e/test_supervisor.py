@@ -19,8 +19,8 @@ from tests.support import guests
 from tests.support.commands import quorate
 from tests.support.network import Network, content_of, is_gone, running, until
 
+from quorate.home.processes import SUPERVISOR, recorded
 from quorate.node.deployment import control
-from quorate.node.deployment.processes import SUPERVISOR, recorded
 
 pytestmark = pytest.mark.slow
 

@@ -29,8 +29,8 @@ import quorate
 from quorate.cli.warm.launch import PROCESSES_MAX
 from quorate.cli.warm.messages import HandedCommand
 from quorate.home.home_format import write_format
+from quorate.home.processes import is_alive, record_warm, start_time, warm_processes
 from quorate.node.deployment import control
-from quorate.node.deployment.processes import is_alive, record_warm, start_time, warm_processes
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
-from quorate.node.deployment import agents, processes
+from quorate.home import processes
+from quorate.node.deployment import agents
 
 pytestmark = pytest.mark.slow
 

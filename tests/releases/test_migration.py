@@ -25,11 +25,11 @@ from quorate.errors import DiskFull, OtherVersion, QuorateError, WorldError
 from quorate.files.keys import write_secret
 from quorate.home.config import home_folder
 from quorate.home.home_format import FIRST, SECOND, TODAY, format_of
+from quorate.home.processes import Process, record, start_time
 from quorate.node.deployment import control, migration
 from quorate.node.deployment.backup_files import kept_files
 from quorate.node.deployment.configs import AS_BEFORE, first_config, save_config
 from quorate.node.deployment.new_network import FOUNDING, create_whole
-from quorate.node.deployment.processes import Process, record, start_time
 
 RELEASES = Path(__file__).parent
 BLOB = f"node/blobs/ab/{'c' * 62}"

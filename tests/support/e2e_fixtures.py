@@ -14,9 +14,9 @@ import pytest
 from tests.support.network import WINDOWS, Network, running
 
 from quorate import Quorate
+from quorate.home.processes import ENTRY
 from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import EPOCH_MS
-from quorate.node.deployment.processes import ENTRY
 
 LOG_LINES = 30
 _networks: list[Network] = []

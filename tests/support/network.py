@@ -35,6 +35,7 @@ from quorate.client.keys.keyring import Keyring
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.signing import Identity
 from quorate.home.config import load_config, load_genesis
+from quorate.home.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
 from quorate.model.network import SCORE_AT_START, Windows
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.outcome import Outcome
@@ -43,7 +44,6 @@ from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import AS_BEFORE, Switches
 from quorate.node.deployment.new_network import EPOCH_MS, Founding, create_whole
-from quorate.node.deployment.processes import ENTRY, Process, is_alive, record, recorded, spawn, start_time
 from quorate.node.roles.provider.prover_processes import ProverProcesses
 from quorate.privacy.tier import JobKeys
 from quorate.verify.stark.system import shipped

@@ -17,7 +17,8 @@ class LedgerRoute:
     """A sequencer is reached like any other node, and only it speaks for its ledger.
 
     Once the ledger has validators, everything goes to all of them, so nobody waits for one that is dead or drops it.
-    `node/peers/quorum_reads.py` counts their answers. No node has the `address` then, so none speaks for the ledger alone.
+    `node/peers/quorum_reads.py` counts their answers. No node has the `address` then, so none speaks for the ledger
+    alone.
     """
 
     def __init__(self, genesis: Genesis, transport: Transport) -> None:

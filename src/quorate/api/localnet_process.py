@@ -16,7 +16,7 @@ from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
 
-from quorate.node.deployment.processes import SUPERVISOR_ENTRY, Process, mark_started, move_in, record, recorded
+from quorate.home.processes import SUPERVISOR_ENTRY, Process, mark_started, move_in, record, recorded
 from quorate.node.deployment.supervisor import obey_signals
 
 LATE_IMPORTS = ("cryptography.hazmat.backends.openssl.backend", "quorate.enclave.launcher")

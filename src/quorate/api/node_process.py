@@ -27,8 +27,8 @@ from quorate.api.products import PLUGINS
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
 from quorate.home.config import NodeConfig, load_config
+from quorate.home.processes import ENTRY, LastError, leave_error
 from quorate.node.deployment.backup_store import BackupStore
-from quorate.node.deployment.processes import ENTRY, LastError, leave_error
 from quorate.node.deployment.staged_restore import take_staged
 from quorate.node.node import Node
 from quorate.node.roles.sequencer import Sequencer

@@ -3,8 +3,8 @@
     DrawPanel ──▶ an order of operators, by the entropy of that block ──▶ the first K that stand run every call
 
 A draw is a transaction of its own, and no other transaction depends on its result. So nobody can drop a bad draw and
-try again. If the genesis says so, the entropy is that of the next block (`ledger.escrows.cohort_draw`). A panel stays for
-`PANEL_MS`, whatever happens to calls in the meantime.
+try again. If the genesis says so, the entropy is that of the next block (`ledger.escrows.cohort_draw`). A panel stays
+for `PANEL_MS`, whatever happens to calls in the meantime.
 """
 
 from __future__ import annotations

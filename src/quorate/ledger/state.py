@@ -50,9 +50,9 @@ NEVER_MS = 1 << 62
 
 
 class UptimeRecord(msgspec.Struct, frozen=True):
-    """A promise of uptime (`ledger.penalties.uptime_penalties`). Hours are numbered by `State.active_hours`. Those before
-    `counted` are worked out, and the last offer covers those before `covered`. `allowance` is in thousandths of an
-    hour."""
+    """A promise of uptime (`ledger.penalties.uptime_penalties`). Hours are numbered by `State.active_hours`. Those
+    before `counted` are worked out, and the last offer covers those before `covered`. `allowance` is in thousandths of
+    an hour."""
 
     per_mille: int = 0
     counted: int = 0
@@ -88,8 +88,8 @@ class Upload(msgspec.Struct, frozen=True):
 
 
 class PayoutOrder(msgspec.Struct, frozen=True):
-    """An account's earnings go into notes of `amount_micro` with this `leaf` (`ledger.anonymity.shielded_payouts`). `due_micro`
-    counts the earnings that are in no note yet. It holds no money: they are in the balance."""
+    """An account's earnings go into notes of `amount_micro` with this `leaf` (`ledger.anonymity.shielded_payouts`).
+    `due_micro` counts the earnings that are in no note yet. It holds no money: they are in the balance."""
 
     amount_micro: MicroCredits
     leaf: bytes
@@ -216,9 +216,9 @@ class UseReports(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Deposit(msgspec.Struct, frozen=True):
-    """What an account has put up for its load on the ledger in one job (`ledger.escrows.deposits`), from its balance and from
-    its stake. Of `posted_kib`, whole results and proofs are `needed_kib`, and its last upload has `unfinished_kib`.
-    `is_early`: it forced a round before the requester can have stalled."""
+    """What an account has put up for its load on the ledger in one job (`ledger.escrows.deposits`), from its balance
+    and from its stake. Of `posted_kib`, whole results and proofs are `needed_kib`, and its last upload has
+    `unfinished_kib`. `is_early`: it forced a round before the requester can have stalled."""
 
     account: NodeId
     balance_micro: int = 0

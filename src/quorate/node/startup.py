@@ -89,8 +89,9 @@ def _export_spans(node: Node) -> None:
 
 
 async def keep_to(profile: DeviceProfile) -> None:
-    """Holds the process of a node to its device profile. Its guests have caps of their own (`execute/limits/cpu_share.py`).
-    Runs as long as the node. Only the soft limit is lowered, because each worker sets its own."""
+    """Holds the process of a node to its device profile. Its guests have caps of their own
+    (`execute/limits/cpu_share.py`). Runs as long as the node. Only the soft limit is lowered, because each worker sets
+    its own."""
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     if soft == resource.RLIM_INFINITY or soft > profile.memory_bytes:
         resource.setrlimit(resource.RLIMIT_DATA, (profile.memory_bytes, hard))

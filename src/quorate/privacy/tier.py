@@ -238,8 +238,8 @@ class TierCells(NamedTuple):
 
 
 class TierWords(NamedTuple):
-    """What people are told. A receipt carries frozen copies of some (`model/sentences/frozen_sentences.py`), so all may be
-    reworded."""
+    """What people are told. A receipt carries frozen copies of some (`model/sentences/frozen_sentences.py`), so all may
+    be reworded."""
 
     summary: str
     """For lists of all tiers."""

@@ -1,8 +1,8 @@
 """A proof method says who has to agree on a result, and what that is worth. Each one is a file in `verify/methods/`.
 
 `Method` describes the plainest method: all members run the job, and all must agree. A method overrides what differs,
-and has its sentences in `model/sentences/frozen_sentences.py`. Matching, rounds, ledger, quote and receipt ask this object. They
-never ask for its name.
+and has its sentences in `model/sentences/frozen_sentences.py`. Matching, rounds, ledger, quote and receipt ask this
+object. They never ask for its name.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ import pytest
 from tests.support.network import children, until
 from tests.support.runtimes import runtimes_visible
 
-from quorate.node.deployment.processes import warm_processes
+from quorate.home.processes import warm_processes
 
 pytestmark = pytest.mark.slow
 

@@ -19,6 +19,7 @@ from quorate.cli.machines import halt_warning, node_control
 from quorate.cli.terminal import foreground
 from quorate.errors import MissingEngine, PolicyRefused, WorldError
 from quorate.home.config import load_config, load_genesis
+from quorate.home.processes import Process
 from quorate.ledger.genesis import genesis_state
 from quorate.ledger.invariants import list_violations
 from quorate.model.networks.founding import FoundingCard
@@ -27,7 +28,6 @@ from quorate.model.responses.governance_views import GovernorsView, GovernorView
 from quorate.model.responses.views import LedgerView, ValidatorView
 from quorate.model.serialization.codec import decode
 from quorate.node.deployment import control, go_build, joint_network, validator_keys
-from quorate.node.deployment.processes import Process
 
 pytestmark = pytest.mark.slow
 

@@ -22,10 +22,10 @@ from quorate.cli.machines.ledger_handover import hand_over
 from quorate.cli.terminal import foreground
 from quorate.errors import MissingEngine, PolicyRefused
 from quorate.home.config import load_config
+from quorate.home.keys import ensure_identity
 from quorate.model.responses.views import LedgerView
 from quorate.node import wiring
 from quorate.node.deployment import go_build, handover
-from quorate.node.deployment.member_keys import identity_in
 from quorate.node.deployment.new_network import found
 from quorate.node.governance_handler import HANDOVER_MOTION
 from quorate.node.roles.validator.role import Validator
@@ -47,7 +47,7 @@ class Server:
         """Makes the check that the sequencer makes before it hands over."""
         config = load_config(self.home / "sequencer" / "config.json")
         try:
-            return bool(wiring._load_seat_keys(config, SimpleNamespace(identity=identity_in(config.folder))))
+            return bool(wiring._load_seat_keys(config, SimpleNamespace(identity=ensure_identity(config.folder))))
         except PolicyRefused:
             return False
 

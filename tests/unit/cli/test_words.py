@@ -21,12 +21,12 @@ from quorate.cli.plaintext_search import executors, search, windows
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.errors import CohortTooLarge, InvalidField, UnaffordableJob, UnreadableFile
+from quorate.home.processes import ProcessEnd
 from quorate.jobs.explain import explain
 from quorate.jobs.quote import build_quote
 from quorate.market.matching import match
 from quorate.model.units import MicroCredits, Millis
 from quorate.node.deployment.control import ProcessStatus
-from quorate.node.deployment.processes import ProcessEnd
 from quorate.node.deployment.supervisor import how_ended
 from quorate.node.roles.provider.selftest import Passed
 

@@ -26,6 +26,7 @@ from quorate.cli.main import main
 from quorate.execute.runtimes.published import runtime_named
 from quorate.home.config import NodeConfig
 from quorate.home.paths import default_home_path
+from quorate.home.processes import Process, mark_started, record
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.program import Program
 from quorate.model.responses.admission_views import MemberState, MemberView
@@ -35,7 +36,6 @@ from quorate.node.chosen_address import choose_address, choose_first_address
 from quorate.node.deployment import control, saved_environment
 from quorate.node.deployment.configs import AS_BEFORE, configure, first_config, save_config
 from quorate.node.deployment.new_network import found, require_no_network
-from quorate.node.deployment.processes import Process, mark_started, record
 from quorate.node.deployment.saved_environment import FILE, build_environment, save_environment
 from quorate.node.deployment.systemd_unit import is_generated_like, unit_text
 from quorate.node.deployment.user_unit import enable_user_unit

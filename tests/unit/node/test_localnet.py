@@ -10,10 +10,11 @@ from quorate.cli.machines.localnet import app
 from quorate.client.keys.keyring import Keyring
 from quorate.crypto.signing import node_id
 from quorate.errors import InvalidField, MissingKey, NoNetwork
+from quorate.home import processes
 from quorate.home.config import load_genesis
 from quorate.model.network import Windows
 from quorate.model.units import Millis
-from quorate.node.deployment import control, processes
+from quorate.node.deployment import control
 from quorate.node.deployment.new_network import CREDITS_MICRO, Founding, create
 
 

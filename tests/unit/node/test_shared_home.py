@@ -13,10 +13,7 @@ import pytest
 from tests.support.terminal import cli_for
 
 from quorate.errors import NetworkRunning
-from quorate.node.deployment import control, localnet, shared_home
-from quorate.node.deployment.backup import restore_backup
-from quorate.node.deployment.new_network import create_whole
-from quorate.node.deployment.processes import (
+from quorate.home.processes import (
     RECORD,
     SUPERVISOR,
     Process,
@@ -27,6 +24,9 @@ from quorate.node.deployment.processes import (
     record,
     start_time,
 )
+from quorate.node.deployment import control, localnet, shared_home
+from quorate.node.deployment.backup import restore_backup
+from quorate.node.deployment.new_network import create_whole
 
 pytestmark = pytest.mark.slow
 

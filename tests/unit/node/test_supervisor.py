@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from tests.support.network import until
 
-from quorate.node.deployment.processes import (
+from quorate.home.processes import (
     LOG_BYTES_MAX,
     RECORD,
     SUPERVISOR_ENTRY,

@@ -15,9 +15,9 @@ from quorate.api import node_process
 from quorate.errors import InvalidField
 from quorate.execute.engine import Engine, Execution, Task
 from quorate.home.paths import is_local
+from quorate.home.processes import record, recorded, spawn, stop
 from quorate.model.runs.trap import RunStatus
 from quorate.node.deployment import control
-from quorate.node.deployment.processes import record, recorded, spawn, stop
 from quorate.node.node import Node
 from quorate.node.roles.provider.role import Provider
 

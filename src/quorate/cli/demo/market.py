@@ -24,12 +24,12 @@ from quorate.cli.terminal.render import short
 from quorate.client.blocking import connect
 from quorate.crypto.signing import node_id
 from quorate.home.config import load_genesis
+from quorate.home.processes import recorded
 from quorate.market.amount_formatting import in_credits
 from quorate.market.bonds import BOND_PER_PAY
 from quorate.node.deployment import control, localnet
 from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import FOUNDING
-from quorate.node.deployment.processes import recorded
 
 OPERATORS = ("acme", "blue", "cobalt", "dune")
 """They run provider-1 to provider-4."""

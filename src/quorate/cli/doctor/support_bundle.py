@@ -24,7 +24,7 @@ from quorate.cli.terminal import foreground
 from quorate.client.transport.api_client import ApiClient
 from quorate.errors import QuorateError
 from quorate.home.config import BUCKET_KEY, load_config
-from quorate.node.deployment.processes import SUPERVISOR_LOG
+from quorate.home.processes import SUPERVISOR_LOG
 
 LOG_BYTES = 64 << 10
 ANSWER_S = 20

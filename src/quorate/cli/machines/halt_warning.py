@@ -12,8 +12,8 @@ from quorate.cli.terminal import foreground
 from quorate.client.node_address import api_client_of_process
 from quorate.errors import QuorateError, WorldError
 from quorate.home.paths import spans_machines
+from quorate.home.processes import is_alive, recorded
 from quorate.model.responses.views import LedgerView, NodeView
-from quorate.node.deployment.processes import is_alive, recorded
 
 RESPONSE_S = 10.0
 """A node that hangs must not delay its stop for long."""

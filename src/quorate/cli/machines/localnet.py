@@ -23,11 +23,11 @@ from quorate.errors import InvalidField, NoNetwork
 from quorate.execute.sandbox.host_requirements import REQUIRED_PROGRAM
 from quorate.home.config import home_folder, home_of_any_age, load_config, load_genesis
 from quorate.home.paths import DOOR
+from quorate.home.processes import warm_processes
 from quorate.model.demands import operators_named
 from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START, Genesis
 from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.offer import DeviceClass
-from quorate.node.deployment.processes import warm_processes
 
 if TYPE_CHECKING:
     from quorate.node.deployment.configs import Switches

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.cli.warm.fingerprint import start_variables
-from quorate.node.deployment.processes import record_warm, warm_processes
+from quorate.home.processes import record_warm, warm_processes
 
 PROCESSES_MAX = 4
 """For one home. Without a limit, commands that each have a container of their own would fill the memory."""

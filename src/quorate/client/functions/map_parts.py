@@ -38,8 +38,8 @@ from quorate.client.results.result import Result
 from quorate.execute.pool.worker_count import slots_default
 from quorate.files.private import replace_file, world_error
 from quorate.home.config import home_folder
+from quorate.home.processes import recorded
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
-from quorate.node.deployment.processes import recorded
 
 PART_CALLS = 2_048
 CHUNKS_MAX = 256

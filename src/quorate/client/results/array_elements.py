@@ -50,9 +50,9 @@ class Given(NamedTuple):
 
 @dataclass(frozen=True)
 class Element:
-    """How the run of one element ended. `status` is a word of `quorate.model.runs.trap`. `exit_code` is 0 if the program set
-    none. `files` are the files that it made or changed, by their paths; a large one is read when it is looked up.
-    `record` is what the starter of a script has noted."""
+    """How the run of one element ended. `status` is a word of `quorate.model.runs.trap`. `exit_code` is 0 if the
+    program set none. `files` are the files that it made or changed, by their paths; a large one is read when it is
+    looked up. `record` is what the starter of a script has noted."""
 
     place: int
     status: str

@@ -21,11 +21,11 @@ from quorate.errors import AlreadyJoined, WrongNetwork
 from quorate.files.private import replace_file
 from quorate.home.config import home_folder, load_genesis
 from quorate.home.home_format import write_format
+from quorate.home.keys import ensure_user_identity
 from quorate.messaging.signed_transactions import own_registration
 from quorate.model.responses.access_views import SessionView
 from quorate.model.serialization.codec import encode
 from quorate.model.users.access import JoinTenant
-from quorate.node.deployment.member_keys import user_in
 
 ELSEWHERE = "join under an empty QUORATE_HOME"
 OTHER_KEY = f"{ELSEWHERE}; or run quorate key new NAME --for-tenant, then join with --as NAME"
@@ -54,7 +54,7 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
                 field="invitation",
                 fix="ask for a new invitation",
             )
-        key = SignInKey(user_in(folder), line.network, line.node.hex(), line.url)
+        key = SignInKey(ensure_user_identity(folder), line.network, line.node.hex(), line.url)
         session = await ask_to_join(api, key, line.secret, secrets.token_bytes)
     finally:
         await api.close()

@@ -2,8 +2,8 @@
 
     OpenService ──▶ running ◀──ChangeService──▶ stopped ──ChangeService, or 30 days──▶ ended ──the last bill──▶ refund
 
-Each change of a record is one `ServiceChanged`. `ledger.hosting.service_bills` pays the members, and `ledger.expiry` ends what
-has been without money or stopped for too long.
+Each change of a record is one `ServiceChanged`. `ledger.hosting.service_bills` pays the members, and `ledger.expiry`
+ends what has been without money or stopped for too long.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Who judges a disputed job, and on which terms (docs/adr/evidence.md). `ledger.penalties.refutations` has the penalties.
+"""Who judges a disputed job, and on which terms (docs/adr/evidence.md). `ledger.penalties.refutations` has the
+penalties.
 
     settled job ──within a day──▶ a copy with `disputes` ──▶ the ledger draws 2K+1 members ──▶ one round
 

@@ -1,8 +1,8 @@
 """The sentences that receipts, verdicts and logs carry, and that a check compares letter by letter.
 
 This is the table of protocols 9 to 13; only the sentences about a handover are of 11. Never change an entry: every
-receipt that has it would become invalid. To show people other words, use `model/sentences/sentence_wording.py`. The SDKs get this
-table from `scripts/sdk_types.py`.
+receipt that has it would become invalid. To show people other words, use `model/sentences/sentence_wording.py`. The
+SDKs get this table from `scripts/sdk_types.py`.
 """
 
 SENTENCES = {

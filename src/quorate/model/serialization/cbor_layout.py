@@ -1,5 +1,6 @@
 """How the fields of a type lie in its one byte form: the heads of CBOR (RFC 8949, section 3), the order of entries, and
-which types a field may have. Writing (`model/serialization/encoding.py`) and reading (`model/serialization/decoding.py`) share it.
+which types a field may have. Writing (`model/serialization/encoding.py`) and reading
+(`model/serialization/decoding.py`) share it.
 """
 
 from __future__ import annotations

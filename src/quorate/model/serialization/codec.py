@@ -6,10 +6,10 @@ allowed. `cbor2` sorts keys length first (RFC 7049); for text keys that order an
 same. A field that came with a later protocol is left out at its default, and refused if it is written out with it.
 
 Decoding is strict: the size is checked first, then the bytes are read as the one form that their type has
-(`model/serialization/decoding.py`). If that fails, `cbor2` decodes the bytes, and they are converted to the value's types, encoded
-again and compared, to name the fault. Tags and map keys that are not text are refused while reading, because attackers
-could use them: shared references (tags 28 and 29) can turn a megabyte into a gigabyte, and keys with equal hashes take
-quadratic time.
+(`model/serialization/decoding.py`). If that fails, `cbor2` decodes the bytes, and they are converted to the value's
+types, encoded again and compared, to name the fault. Tags and map keys that are not text are refused while reading,
+because attackers could use them: shared references (tags 28 and 29) can turn a megabyte into a gigabyte, and keys with
+equal hashes take quadratic time.
 """
 
 import re

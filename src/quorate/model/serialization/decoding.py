@@ -3,7 +3,8 @@
 In the canonical form everything but the contents of fields stands at places that the type alone decides. A function
 takes these places as they must be and raises `Otherwise` (or any of `OTHERWISE`) at the first byte that is anything
 else; it never says what is wrong. So it reads canonical bytes only, by construction, and needs no second encoding to
-compare with; whatever it does not read is judged by `cbor2` and `msgspec` (`model/serialization/codec.py`), which name the fault.
+compare with; whatever it does not read is judged by `cbor2` and `msgspec` (`model/serialization/codec.py`), which name
+the fault.
 
 That of a `DeliveryAck` is:
 

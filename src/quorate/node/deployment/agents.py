@@ -13,7 +13,7 @@ from pathlib import Path
 
 from quorate.errors import InvalidField, NoNetwork
 from quorate.home.paths import AGENTS, has_listener
-from quorate.node.deployment.processes import RECORD, Process, is_alive, last_error, record, recorded, spawn, stop
+from quorate.home.processes import RECORD, Process, is_alive, last_error, record, recorded, spawn, stop
 
 ENTRY = ("-P", "-m", "quorate.products.clauses.agent.process")
 

@@ -36,14 +36,7 @@ from quorate.errors import (
 from quorate.home.config import NodeConfig, check_socket_path, load_config, load_genesis
 from quorate.home.home_format import CARRIED, FIRST, SECOND, TODAY, format_of
 from quorate.home.paths import DOOR, FORMAT_FILE, WARM, is_local, start_command, stop_command
-from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
-from quorate.model.nodes.node_problems import describe_problem_code
-from quorate.model.responses.views import NO_STAKE, NetworkView, NodeView
-from quorate.model.serialization.json_form import from_plain
-from quorate.node.deployment.agents import running_agents, stop_agents
-from quorate.node.deployment.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
-from quorate.node.deployment.migration import CarryOver, Migrated, migrate, remove_copies
-from quorate.node.deployment.processes import (
+from quorate.home.processes import (
     RECORD,
     SUPERVISOR,
     SUPERVISOR_ENTRY,
@@ -59,6 +52,13 @@ from quorate.node.deployment.processes import (
     stop,
     warm_processes,
 )
+from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
+from quorate.model.nodes.node_problems import describe_problem_code
+from quorate.model.responses.views import NO_STAKE, NetworkView, NodeView
+from quorate.model.serialization.json_form import from_plain
+from quorate.node.deployment.agents import running_agents, stop_agents
+from quorate.node.deployment.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
+from quorate.node.deployment.migration import CarryOver, Migrated, migrate, remove_copies
 from quorate.node.deployment.saved_environment import build_environment
 from quorate.node.deployment.shared_home import require_not_running_elsewhere
 

@@ -21,6 +21,7 @@ from quorate.files.private import make_private_folder, replace_file
 from quorate.files.saved_text import read_bytes
 from quorate.home.config import load_config
 from quorate.home.home_format import write_format
+from quorate.home.keys import ensure_user_identity
 from quorate.ledger.genesis import genesis_state
 from quorate.model.network import Genesis, GenesisAccount
 from quorate.model.network_membership import UNINVITED, check_name
@@ -33,7 +34,7 @@ from quorate.node.admission.desk_files import ROOTS, save_desks
 from quorate.node.deployment import new_network
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import alone, disk_errors
-from quorate.node.deployment.member_keys import user_in, worker_keys_in
+from quorate.node.deployment.member_keys import worker_keys_in
 from quorate.node.deployment.validator_keys import make_seat_keys
 from quorate.node.listen_addresses import in_a_row
 
@@ -94,7 +95,7 @@ def make_card(
                 address=str(public[0]),
                 authority_pem=authority.certificate_pem,
                 node=identities["node"].bundle,
-                user=user_in(home / "client").bundle,
+                user=ensure_user_identity(home / "client").bundle,
                 validator=identities["validator"].bundle,
                 seat=make_seat_keys(home / "validator", None, founds=True),
                 created_ms=_now_ms(),

@@ -15,11 +15,11 @@ from quorate.errors import NetworkRunning, PolicyRefused
 from quorate.home.config import check_socket_path, load_genesis
 from quorate.home.home_format import require_usable
 from quorate.home.paths import DOOR, is_of_tenant, spans_machines
+from quorate.home.processes import Process, recorded
 from quorate.model.units import Digest
 from quorate.node.deployment.configs import AS_BEFORE, Switches, checked_switches, process_names
 from quorate.node.deployment.control import alone, clock_trouble, disk_errors, is_up, node_view, start
 from quorate.node.deployment.new_network import FOUNDING, Founding, create_whole
-from quorate.node.deployment.processes import Process, recorded
 
 NODES = 4
 

@@ -20,7 +20,9 @@ from quorate.files.keys import write_secret
 from quorate.files.private import make_private_folder, replace_file
 from quorate.home.config import NodeConfig
 from quorate.home.home_format import write_format
+from quorate.home.keys import ensure_identity, ensure_user_identity
 from quorate.home.paths import start_command
+from quorate.home.processes import is_alive, recorded
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.network import (
     CHANNEL_WINDOW_MS,
@@ -45,8 +47,7 @@ from quorate.node.admission.requests import Newcomer, read_request
 from quorate.node.deployment.configs import LEDGER_FOLDERS, first_config, linked, save_config
 from quorate.node.deployment.control import alone, disk_errors, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
-from quorate.node.deployment.member_keys import identity_in, newcomer_in, tls_key_in, user_in
-from quorate.node.deployment.processes import is_alive, recorded
+from quorate.node.deployment.member_keys import newcomer_in, tls_key_in
 from quorate.node.listen_addresses import LOOPBACK, in_a_row, kept_or_free, require_free
 from quorate.node.roles.authority import rules
 
@@ -188,7 +189,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     operators = iter(founding.operators)
     own = [name for name in names if not name.startswith("provider")]
     authority, identities = certified(home, own, now, f"quorate {home.name}")
-    identities = {name: user_in(home / name) for name in clients} | identities
+    identities = {name: ensure_user_identity(home / name) for name in clients} | identities
     genesis = _genesis(home.name, identities, now, founding)
     for name in names:
         if name not in own:
@@ -212,7 +213,7 @@ def certified(home: Path, own: list[str], now: Millis, issuer: str) -> tuple[Aut
     authority = Authority.create(issuer, Lifetime(now, AUTHORITY_MS), os.urandom)
     write_secret(home / "authority.key", authority.key_pem)
     (home / "authority.pem").write_bytes(authority.certificate_pem)
-    identities = {name: identity_in(home / name) for name in own}
+    identities = {name: ensure_identity(home / name) for name in own}
     for name in own:
         key_pem = tls_key_in(home / name).public_pem
         (home / name / "tls.pem").write_bytes(authority.issue(identities[name].node_id, key_pem, lifetime, os.urandom))

@@ -16,7 +16,7 @@ from pathlib import Path
 from quorate.errors import InvalidField
 from quorate.files.private import replace_file
 from quorate.home.config import read_settings
-from quorate.node.deployment.processes import is_alive, recorded
+from quorate.home.processes import is_alive, recorded
 
 FILE = "node/environment.json"
 _SETTINGS = re.compile(

@@ -12,7 +12,7 @@ from pathlib import Path
 from quorate.errors import NetworkRunning
 from quorate.files.private import find_lock_holder
 from quorate.home.paths import AGENTS, stop_command
-from quorate.node.deployment.processes import (
+from quorate.home.processes import (
     SUPERVISOR,
     ProcessHost,
     identify_host,

@@ -30,8 +30,7 @@ from typing import TextIO
 import msgspec
 
 from quorate.home.paths import AGENTS
-from quorate.node.deployment.agents import revive_agents, running_agents
-from quorate.node.deployment.processes import (
+from quorate.home.processes import (
     RECORD,
     SUPERVISOR,
     SUPERVISOR_LOG,
@@ -47,6 +46,7 @@ from quorate.node.deployment.processes import (
     stop,
     warm_processes,
 )
+from quorate.node.deployment.agents import revive_agents, running_agents
 
 LOOK_S = 0.2
 AGENTS_LOOK_S = 5.0

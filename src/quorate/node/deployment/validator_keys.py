@@ -13,9 +13,9 @@ from quorate.crypto.secp256k1 import EvmKey
 from quorate.crypto.threshold_coin import public_key
 from quorate.errors import InvalidField, MissingEngine
 from quorate.files.keys import read_secret, write_secret
+from quorate.home.keys import ensure_identity
 from quorate.model.text_encodings import as_utf8
 from quorate.model.validators import SeatKeys
-from quorate.node.deployment.member_keys import identity_in
 
 T = TypeVar("T")
 
@@ -70,7 +70,7 @@ def make_seat_keys(folder: Path, key_file: Path | None, *, founds: bool) -> Seat
     if not (folder / "draw.key").exists():
         write_secret(folder / "draw.key", os.urandom(32))
     draw = public_key(read_secret(folder / "draw.key"))
-    return SeatKeys(vote=files.public_key(), draw=draw, evm=EvmKey(identity_in(folder)).public)
+    return SeatKeys(vote=files.public_key(), draw=draw, evm=EvmKey(ensure_identity(folder)).public)
 
 
 def _kind(key_file: Path | None) -> str:

@@ -16,7 +16,7 @@ import uvloop
 
 from quorate.errors import QuorateError
 from quorate.home.paths import AGENT_SOCKET
-from quorate.node.deployment.processes import LastError, leave_error
+from quorate.home.processes import LastError, leave_error
 from quorate.products.clauses.agent.wiring import Agent, open_agent
 from quorate.products.clauses.api.agent_relay import answer_relayed
 
