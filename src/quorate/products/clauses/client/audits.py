@@ -1,4 +1,4 @@
-"""The part of the client for the log of an agent: search, lineage, checks, reruns and deletions."""
+"""The client API for an agent's audit log: search, lineage, integrity checks, reruns and deletions."""
 
 from __future__ import annotations
 

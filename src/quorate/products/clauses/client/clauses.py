@@ -1,4 +1,4 @@
-"""The part of the client that talks to the agent: signed texts, events and cases."""
+"""The client API for an agent: signed clauses and policies, events and cases."""
 
 from __future__ import annotations
 

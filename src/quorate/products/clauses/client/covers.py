@@ -1,4 +1,4 @@
-"""Deploys, funds and reads covers (`contracts/cover`), and keeps the names that clauses know them by."""
+"""Deploys, funds and reads covers (`contracts/cover`), and stores the local names by which clauses refer to them."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ _ID, _NAME = re.compile(r"[0-9a-f]{64}"), re.compile(r"[a-z0-9][a-z0-9_-]{0,47}"
 
 
 async def deploy_cover(client: Client, terms: CoverTerms, keyed: KeyedTerms | None = None, name: str = "") -> str:
-    """The id of a new, empty cover. Its calls need the network's usual quorum."""
+    """Deploy an empty cover and return its id. Calls to the cover need the network's default quorum."""
     return await client.deploy(program_of(terms, keyed), first_state(terms, keyed).encode(), name=name or "cover")
 
 
 async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:
-    """Raises BadContract before any money goes to a contract that is no cover."""
+    """Pay into a cover. Raise BadContract before any money moves if the contract is not an active cover."""
     if (await read_cover(client, contract)).has_ended:
         raise errors.BadContract(
             "this cover has ended (a cover is the contract that holds the money for a clause's payments)",
@@ -51,7 +51,7 @@ async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:
 
 
 async def consent_to_end(client: Client, contract: str) -> None:
-    """A witness says that nothing is due any more."""
+    """Declare, as a witness, that the cover owes no further payments."""
     await _call(client, contract, "end", 0)
 
 
@@ -60,7 +60,7 @@ async def retract_vote(client: Client, contract: str, event: bytes) -> None:
 
 
 def ending(client: Client, keyed: KeyedTerms, until_ms: int, grace_ms: int = GRACE_MS) -> KeyedTerms:
-    """The terms with an end. A contract knows the time only in epochs, so the grace is rounded up."""
+    """Return the terms with an end date. The grace period is rounded up, since contracts count time in epochs."""
     return keyed._replace(until_ms=until_ms, end_epoch=-(-(until_ms + grace_ms) // client.genesis.epoch_ms))
 
 
@@ -83,7 +83,7 @@ async def _call(client: Client, contract: str, function: str, deposit_micro: int
 
 
 async def read_cover(client: Client, contract: str) -> CoverState:
-    """Raises UnknownContract, StateUnresolved, or BadContract for a contract that is no cover."""
+    """Return the cover's state. Raise UnknownContract, StateUnresolved, or BadContract if it is no valid cover."""
     head, state = await _head_and_state(client, contract)
     terms = terms_of(head.deployment.contract.program, state)
     proof = head.deployment.proof
@@ -105,7 +105,7 @@ async def _head_and_state(client: Client, contract: str) -> tuple[Head, dict[byt
 
 
 async def account_called(client: Client, home: Path, name: str) -> NodeId:
-    """An account by its did or id, by the name of a key under `home`, or by the name of a member."""
+    """Return the account for a DID, an account id, the name of a key under `home`, or the name of a member."""
     if name.startswith("did:"):
         return account_of(name)
     try:
@@ -123,7 +123,7 @@ def name_cover(home: Path, name: str, contract: str, once_for: tuple[str, ...] =
 
 
 def key_called(home: Path, name: str) -> tuple[str, ...] | None:
-    """The `once_for` of a cover of this home, without a network. None if no cover has this name."""
+    """Return the locally stored `once_for` fields of a cover, or None if no cover has this name."""
     if not (path := name_file(home, name)).exists():
         return None
     path = path.with_name(f"{cover_called(home, name)}.once-for")
@@ -131,7 +131,7 @@ def key_called(home: Path, name: str) -> tuple[str, ...] | None:
 
 
 def cover_called(home: Path, name: str) -> str:
-    """The id of a cover. `name` may be the id itself. Raises UnknownContract."""
+    """Return the id of the cover called `name`, which may already be an id. Raise UnknownContract if none exists."""
     if _ID.fullmatch(name):
         return name
     try:

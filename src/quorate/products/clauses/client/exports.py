@@ -1,4 +1,4 @@
-"""Checks the zip of a case on this machine. No node is asked."""
+"""Verifies an exported case locally, without contacting a node."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ def verify_case(
 
 
 def history_claims(export: bytes) -> list[HistoryClaim]:
-    """Those of the anchor and the receipts in a zip that has been verified."""
+    """Return the claims about the ledger's history made by the anchor and the receipts of a verified export."""
     files = contents_of(unzipped(export)).files
     genesis, anchor = read_genesis(files[GENESIS]), decode(files[ANCHOR], AnchorProof)
     claims = list_history_claims(genesis, anchor.handovers, anchor.anchored)
     for content in files.values():
-        with suppress(QuorateError):  # most files are no receipts
+        with suppress(QuorateError):  # most files are not receipts
             receipt = decode(content, Receipt)
             claims += list_receipt_history_claims(receipt) if receipt.genesis == genesis else []
     return claims

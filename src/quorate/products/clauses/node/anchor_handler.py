@@ -1,4 +1,4 @@
-"""The handler for anchors, which every node has. It brings anchors to the ledger, and fetches their proofs."""
+"""Posts anchors (checkpoints of audit logs) to the ledger and fetches their proofs. Every node runs this handler."""
 
 from __future__ import annotations
 
@@ -23,19 +23,17 @@ TRIES = 3
 
 
 class AnchorHandler:
-    """Belongs to one node."""
-
     def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
         self._ledger_client = ledger
         self._proofs: dict[AskAnchor, dict[bytes, AnchorProof]] = {}
-        """For each open question, the proofs that have come meanwhile, by their events."""
+        """For each pending request, the proofs received so far, keyed by their encoded event."""
         node.read(Proven, self._proven)
         self._requests = PeerRequests[AnchorNews](node)
         self._requests.listen(AnchorNews, lambda news: news.nonce)
 
     async def post(self, order: MoneyOrder) -> AnchorProof:
-        """The proof of this anchor, or of a later one of the same log. Raises LogForked."""
+        """Post an anchor and return its proof, or that of a later anchor of the same log. May raise LogForked."""
         tx = read_transaction(order.transaction)
         if not isinstance(tx.value, Anchor):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="anchor")
@@ -47,7 +45,7 @@ class AnchorHandler:
         return await self.last(tx.signer, tx.value.log, tx.value.size)
 
     async def last(self, account: NodeId, log: Digest, size_min: int = 0) -> AnchorProof:
-        """Raises UnknownBlob if the log has no anchor, and NoNetwork."""
+        """Return the proof of the log's latest anchor. Raise UnknownBlob if it has none, or NoNetwork."""
         node = self._node
         ask = AskAnchor(node.network, account, log, size_min, node.ports.entropy.draw(DIGEST_BYTES))
         proofs = self._proofs[ask] = {}

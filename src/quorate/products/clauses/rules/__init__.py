@@ -1,1 +1,1 @@
-"""Clauses and cases: signed rules, and the machine that carries one out for one event."""
+"""Clauses and cases: signed rules, and the state machine that runs a clause for one event."""

@@ -1,4 +1,4 @@
-"""An approval is a witness's call of a cover. Its receipt proves it, so nobody needs the witness's word."""
+"""Verifies payment approvals. An approval is a witness's call to a cover, and is proven by the call's receipt."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ APPROVE = "approve"
 
 
 class Approval(NamedTuple):
-    """`moved_micro` is 0 unless this approval was the one that paid. For a correction it is the difference."""
+    """A verified approval. `moved_micro` is the amount that this call paid out: 0 unless it triggered the payment, and
+    only the difference if it corrects an earlier payment."""
 
     witness: str
     job: str
@@ -28,7 +29,7 @@ class Approval(NamedTuple):
 
 
 def approval_in(receipt: Receipt, asked: PaymentAsked, network: Digest) -> Approval:
-    """The approval of exactly this payment, which the ledger has applied. Raises BadCommitment or InvalidField."""
+    """Verify that the receipt proves an applied approval of this payment, or raise BadCommitment or InvalidField."""
     report = check(receipt, network=network)
     if report.outcome not in ("valid", "valid_simulated"):
         raise BadCommitment(report.line, field="approval")
@@ -45,7 +46,7 @@ def approval_in(receipt: Receipt, asked: PaymentAsked, network: Digest) -> Appro
             "the witness's approval is for a different event, receiver, amount or trail than the requested payment",
             field="approval",
         )
-    # A call that only reads has found the same vote there already.
+    # The result "read" means that the contract had already recorded the same vote.
     if settlement is None or settlement.call is None or settlement.call.result not in ("applied", "read"):
         raise BadCommitment(
             "the witness's approval call had no effect on the cover contract, so it does not count for the payment",

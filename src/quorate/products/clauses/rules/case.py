@@ -1,10 +1,10 @@
-"""The machine of a case: one event under one clause.
+"""The state machine of a case, which runs one clause for one event.
 
     waiting -> step n: judging -> starting -> running -> step n+1 ... -> judging -> asking -> owed -> paid
                        denied                 failed | not met | cancelling -> stopped         ended -> rewound
 
-Its effects are the entries that `step` returns, and the stage of each run, which says what the agent has to do. So a
-restarted agent needs only the state. An event that does not fit the stage changes nothing.
+The outputs are the log entries that `step` returns and the stage of each run, which determines the agent's next action.
+A restarted agent therefore needs only the state. An event that does not fit the stage is ignored.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ PATIENCE_MS = DAY_MS
 TRIES_MAX = 16
 ATTEMPTS_MAX = 100
 AGEING_MS = 60_000
-"""A waiting case gains one priority in this time."""
+"""A waiting case gains one priority level per interval of this length."""
 
 CaseChange: TypeAlias = tuple[CaseState, tuple[log_entries.Entry, ...]]
 
@@ -58,7 +58,7 @@ def case_id_of(clause_digest: str, source: str, event_id: str) -> str:
 def begin(
     clause: Clause, event: Event, envelope: log_entries.FileName, sealed: dict[str, log_entries.FileName], now_ms: int
 ) -> CaseState:
-    """The case waits for its turn. Its first entry is its `start`."""
+    """Return a new case that waits for its turn. Its `start` field is its first log entry."""
 
     def planned(each: Step) -> PlannedStep:
         called = each.contract if each.kind == "call" else ""
@@ -81,7 +81,7 @@ def begin(
 
 
 def rank(case: CaseState) -> int:
-    """The lowest goes first. All cases age alike, so their order never changes."""
+    """Return the case's sort key, lowest first. All cases age at the same rate, so their order never changes."""
     return case.due_ms - case.priority * AGEING_MS
 
 
@@ -90,7 +90,8 @@ def deadline(case: CaseState) -> int | None:
 
 
 def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
-    """Raises NotFinished or InvalidField for a rewind that cannot be."""
+    """Apply an event, and return the new state and log entries. An invalid rewind raises NotFinished or
+    InvalidField."""
     timed = replace(case, last_ms=max(case.last_ms, now_ms))
     after, entries = _handled(timed, event)
     if after.end and not after.runs and not after.ended_ms:
@@ -145,7 +146,7 @@ def _with(case: CaseState, run: StepRun, **changes: Any) -> CaseState:
 
 
 def _left(case: CaseState, run: StepRun, end: CaseEnd | None = None, reason: str = "") -> CaseState:
-    """The run is over. Without an `end` the next step follows. The late step never decides how the case ends."""
+    """Remove a finished run, then start the next step or end the case. The `late` step never decides the outcome."""
     case = replace(case, runs=tuple(each for each in case.runs if each.step != run.step))
     if run.step == case.late or case.end:
         return case
@@ -161,7 +162,7 @@ def _pays(case: CaseState) -> bool:
 
 def _judged(case: CaseState, run: StepRun, event: Judged) -> CaseChange:
     entry = event.entry
-    # A step that waits is judged again and again. Only a decision that says something new is recorded.
+    # The policy is evaluated repeatedly for a waiting step. A decision is logged only if it has changed.
     is_new = run.decision is None or _gist(run.decision) != _gist(entry)
     entries = (entry,) if is_new else ()
     if not entry.allowed:
@@ -237,7 +238,7 @@ def _due_ms(run: StepRun) -> int | None:
 
 
 def _ticked(case: CaseState) -> CaseChange:
-    """A late job runs on, and a late payment stays owed. Only a step that still cannot start is given up."""
+    """Handle missed deadlines. A late job or payment continues; only a step that still cannot start fails."""
     entries: list[log_entries.Entry] = []
     for run in case.runs:
         if (due_ms := _due_ms(run)) is None or due_ms > case.last_ms:
@@ -260,7 +261,7 @@ def _objected(case: CaseState, event: Objected) -> CaseChange:
     case = replace(case, objectors=(*case.objectors, entry.witness))
     if len(case.objectors) < event.needed or case.end == "stopped":
         return case, (entry,)
-    # A job that is being submitted may exist already. So its run stays, and is cancelled when its id is known.
+    # A job that is being submitted may already exist, so its run is kept and cancelled once the job id is known.
     with_jobs = (run for run in case.runs if run.stage in ("starting", "running"))
     runs = tuple(replace(run, stage="cancelling") if run.job else run for run in with_jobs)
     reason = f"{len(case.objectors)} witnesses objected, the last at step {entry.step}: {entry.rule}"

@@ -1,4 +1,4 @@
-"""The job of a step: its receipt, its program, its input and its result."""
+"""Audit checks for the job of a clause's step: its receipt, program, input and result."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ from quorate.verify.stark.statements import BETA
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
 EARLY_MS_MAX = 2 * AHEAD_MS_MAX
-"""The sender's clock may be ahead of the office's, and that of the ledger's."""
+"""How long a job may predate its event: the sender's clock may be ahead of the agent's, and that of the ledger's."""
 _ANY_EDITION = re.compile(r"python 3\.[0-9]+ [0-9a-f]{16}")
-"""An export outlives the release that ran it, and an honest member runs only the edition that it has."""
+"""Matches any edition: an export outlives its release, and an honest member runs only an edition that it has."""
 
 
 def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
@@ -52,13 +52,13 @@ def receipt_in(story: Story, name: FileName | None, what: str) -> Receipt:
 
 
 def check_receipt(story: Story, step: Step, vote: StepVoted) -> ParsedReceipt:
-    """The receipt verifies, and the office has signed its job for this very step, on the terms of the clause."""
+    """Verify the receipt, and check that the log's owner signed its job for this step on the clause's terms."""
     receipt = receipt_in(story, vote.receipt, f"the receipt of {step.name}")
     is_proved = vote.verified and step.kind == "proved"
     require(is_proved or not vote.proof, "the entry names a proof, and the step has none")
     proof = story.file(vote.proof or None, f"the proof of {step.name}") if is_proved else None
     report = check(receipt, network=story.records.network, proof=ProofAtHand(proof))
-    # A job that has failed may not be settled yet. Without steps, it has run on the office's own node.
+    # A failed job may not be settled yet. A report without steps means that the job ran on the owner's own node.
     is_enough = report.outcome == "valid" or (not vote.verified and report.outcome != "invalid" and bool(report.steps))
     require(is_enough, f"the receipt is {report.line}")
     parsed, clause = ParsedReceipt(receipt), story.clause
@@ -99,7 +99,7 @@ def _check_method(step: Step, parsed: ParsedReceipt) -> None:
 
 
 def require_after_event(story: Story, parsed: ParsedReceipt) -> None:
-    """The office dates its entries. Without the ledger's clock, it could run next year's schedule today."""
+    """Check the job's date on the ledger. The agent dates its own entries, so it could run a schedule early."""
     opened_ms, at_ms = parsed.opened.time_ms, story.event.at_ms
     said = f"the ledger dates the job {time_text(opened_ms)}, before its event of {time_text(at_ms)}"
     require(at_ms <= opened_ms + EARLY_MS_MAX, said)
@@ -121,7 +121,7 @@ def _check_cause(story: Story, step: Step, vote: StepVoted, cause: Cause) -> Non
 
 
 def check_program(story: Story, step: Step, core: JobCore) -> None:
-    """A script is a file of the job's input, so `check_input` looks at that."""
+    """Check that the job ran the step's program. A script is part of the input, so `check_input` verifies it."""
     program = core.program
     form = (core.elements, core.arguments, core.data, program.dependencies, core.output_media)
     plain = form == (1, (), (), (), CALL_OUTCOME if step.kind == "proved" else "")
@@ -159,7 +159,7 @@ def check_program(story: Story, step: Step, core: JobCore) -> None:
 
 
 def _check_wheels(story: Story, step: Step, core: JobCore) -> None:
-    """Cores and the processor's maker can change last digits, so the office must not choose them."""
+    """Check the job's wheels, and that it chose no core count or CPU vendor, which can change numeric results."""
     lock = read_wheel_list(story.file(story.clause.files[step.wheels], step.wheels), step.wheels)
     signed, _ = native_program(lock)
     require(
@@ -186,7 +186,7 @@ def _module(program: bytes) -> bytes:
 
 
 def check_input(story: Story, step: Step, entry: StepSubmitted, parsed: ParsedReceipt) -> None:
-    """Makes the job's input again from the sources that the clause names."""
+    """Rebuild the job's input from the sources that the clause names, and compare it with the signed job."""
     job, told = parsed.job, {each.name: each for each in entry.inputs}
     named = [(each.name, each.source) for each in entry.inputs]
     require(
@@ -225,7 +225,7 @@ def _input_words(story: Story, given: Input) -> str:
 
 
 def _content(story: Story, given: Input, told: StepInput) -> bytes | None:
-    """None if it is private and not disclosed."""
+    """Verify and return the content of one input, or return None if it is private and not disclosed."""
     content: bytes | None
     if given.is_sealed:
         require(told.salted, f"{given.name} has no salt")
@@ -251,7 +251,7 @@ def _arguments(story: Story, step: Step) -> bytes:
 
 
 def check_output(story: Story, step: Step, vote: StepVoted, parsed: ParsedReceipt) -> None:
-    """The output is the one that won the vote, and the ledger has accepted that vote."""
+    """Check that the logged output won the vote, and that the ledger accepted that vote."""
     verdict, settlement = parsed.receipt.verdict, parsed.settlement
     if verdict.vote is None or settlement is None or not (verdict.accepted and settlement.accepted):
         raise StepFailed("the receipt of the step's job shows that no result was accepted")

@@ -1,4 +1,4 @@
-"""The payment of a case: its amount, the approvals of witnesses, and the transfer on the ledger."""
+"""Audit checks for a case's payment: its amount, the witnesses' approvals, and the transfer on the ledger."""
 
 from __future__ import annotations
 
@@ -24,18 +24,21 @@ from quorate.texts.cel import Fault
 
 
 def amount_due(story: Story, step: Step) -> int | Fault | None:
-    """None if it comes from an output that is not disclosed."""
+    """Return the amount that the step must pay, or None if it depends on an output that is not disclosed."""
     assert step.amount is not None
     return None if story.hidden_from(step.amount) else amount_of(step, story.event, story.values)
 
 
 def check_asked(story: Story, step: Step, asked: PaymentAsked, before: Sequence[bytes]) -> bool:
-    """Whether the amount was worked out here. `before` are the entries of the case until this one."""
+    """Check a payment request against the clause, and return whether its amount could be recomputed.
+
+    `before` holds the case's earlier entries.
+    """
     require(
         asked.contract == step.contract, "the payment is requested from a different contract than the clause specifies"
     )
     require(asked.to == step.to, "the receiver differs from the one in the clause")
-    # Without `once_for`, the form of the key depends on the cover, which an auditor cannot read. Both name this event.
+    # Without `once_for`, the key's format depends on the cover, which an auditor cannot read, so both are accepted.
     keys = (payment_key(step, story.event), payment_key(fill_key_fields(step), story.event))
     require(asked.event in keys, "the payment is requested for a different event")
     require(
@@ -71,7 +74,7 @@ def check_approval(story: Story, asked: PaymentAsked, entry: PaymentApproved) ->
 
 
 def check_paid(story: Story, asked: PaymentAsked, approvals: Mapping[str, Approval], entry: PaymentMade) -> None:
-    """After a rewind, the contract pays only what is still lacking."""
+    """Check the logged payment against the receipts. After a rewind, the contract pays only the remainder."""
     moved = [one for one in approvals.values() if one.moved_micro]
     require([one.job for one in moved] == [entry.job], "no receipt shows this transfer, or two show one")
     require(

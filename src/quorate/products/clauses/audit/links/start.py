@@ -1,4 +1,4 @@
-"""The first links of a case: whose log it is in, the clause that stood, and what has started it."""
+"""The first audit checks of a case: the log's owner, the clause that was in force, and the triggering event."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def published_text(story: Story, entry: TextPublished) -> SignedText:
 
 
 def check_clause(story: Story, index: int, start: CaseStarted) -> None:
-    """Each version must have been allowed to replace the one before. The last one must be that of the case."""
+    """Check that each version of the clause validly replaced the previous one, and that the case uses the last."""
     story.link, name = "clause", start.labels.clause.partition("@")[0]
     clause: Clause | None = None
     stands = False
@@ -54,7 +54,10 @@ def check_clause(story: Story, index: int, start: CaseStarted) -> None:
 
 
 def check_takeover(story: Story, start: CaseStarted) -> int:
-    """Returns when the event came. It does not grow too old while the authorities mend their clause."""
+    """Verify the failed cases that this case takes over, and return the time when the event first arrived.
+
+    The event's age is measured at that time, so it does not expire while the authorities fix their clause.
+    """
     story.link = "takeover"
     index = min(_entries_of(story, start.case))
     while earlier := start.takes_over:
@@ -65,10 +68,10 @@ def check_takeover(story: Story, start: CaseStarted) -> int:
             raise StepFailed(f"the case {earlier[:16]} {refusal}")
         require(min(placed) < index, f"the case {earlier[:16]} started after the case that takes it over")
         index, start = min(placed), entries[0]
-        check_clause(story.earlier(), index, start)  # another text that stood before is a lower version
+        check_clause(story.earlier(), index, start)  # a clause in force earlier must be a lower version
         _require_id(start)
         said = f"case {earlier[:16]} of {start.labels.clause} has failed, and has asked for no money"
-        story.found(said, is_shown=False)  # only the whole log shows that none of its entries is left out
+        story.found(said, is_shown=False)  # only the full log proves that no entry was omitted
     return start.at_ms
 
 
@@ -82,7 +85,7 @@ def _require_id(start: CaseStarted) -> None:
 
 
 def check_trigger(story: Story, start: CaseStarted, after: Event | None) -> None:
-    """`after` is the event that the end of an earlier case gives, if the reader has checked that case."""
+    """Verify the case's event. `after` is the event produced by the end of an earlier, verified case, if any."""
     clause = story.clause
     came_ms = check_takeover(story, start)
     story.link = "trigger"

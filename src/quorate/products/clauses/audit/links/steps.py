@@ -1,4 +1,4 @@
-"""Walks the entries of a case in their order. Each must follow from those before it, so a gap shows."""
+"""Checks the log entries of a case in order. Each must follow from the earlier ones, which reveals any gap."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ OfPayment = log.PaymentAsked | log.PaymentApproved | log.PaymentMade
 
 @dataclass
 class Attempt:
-    """`place` counts the steps that are done. `halt` is the end that the entries demand. `unasked` are the steps whose
-    `go_on` reads an output that is not disclosed."""
+    """The progress of one attempt. `place` counts the finished steps. `halt` is the outcome that the entries so far
+    require, if any. `unasked` names the steps whose `go_on` condition reads an undisclosed output."""
 
     number: int = 1
     place: int = 0
@@ -41,14 +41,14 @@ class Attempt:
 
 
 class CaseWalk:
-    """`trail` has the entries that were taken."""
+    """Checks the entries of one case, one at a time. `trail` holds the entries checked so far."""
 
     def __init__(self, story: Story, index: int) -> None:
         self.story = story
         self.attempt = Attempt()
         self.paid_micro = 0
         self._unpaid: dict[int, Attempt] = {}
-        """The attempts that have asked for money, and have no payment yet. Its receipt may come at any later time."""
+        """The attempts whose requested payment is still missing. Its receipt may appear at any later time."""
         self.trail = [story.records.entries[index]]
         self._steps = story.clause.steps
         self._books = Rulebooks(story)
@@ -131,7 +131,7 @@ class CaseWalk:
         has_result = vote is not None and vote.status == "success"
         said = "the members agreed on a result, but the office has not used it" if has_result else "no result"
         story.found(f"{said}: {entry.reason}", is_shown=parsed is not None and not has_result)
-        if step.kind != "call":  # a call that has lost a race is made again
+        if step.kind != "call":  # a contract call that lost a race is retried
             self._halt(step, "failed")
 
     def _go_on(self, step: Step) -> None:
@@ -203,13 +203,13 @@ class CaseWalk:
             require(bool(now.objectors), "no witness has objected")
         elif now.halt:
             require(end == now.halt, f"the entries end the case as {now.halt}, not as {end}")
-        # Anybody can sign an objection. The zip does not say who the witnesses are, nor how many must object.
+        # Anyone can sign an objection, and the export lists neither the witnesses nor how many must object.
         is_shown = end != "stopped" and (bool(now.halt) or self._is_end_shown(end))
         now.end = end
         self.story.found(end + (f": {entry.reason}" if entry.reason else ""), is_shown=is_shown)
 
     def _is_end_shown(self, end: str) -> bool:
-        """For an end that no decision, vote or condition has demanded."""
+        """Check an outcome that no decision, vote or condition forced, and return whether the export proves it."""
         now = self.attempt
         done, rest = self._steps[: now.place], self._steps[now.place :]
         if done and done[-1].name in now.unasked and end in ("not met", "failed"):
