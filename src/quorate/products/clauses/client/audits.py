@@ -142,12 +142,12 @@ class BlockingAudits(Blocking[Audits]):
     rerun = blocking(Audits.rerun)
 
 
-def _checked(question: type[A], /, **fields: str | int) -> A:
+def _checked(request_type: type[A], /, **fields: str | int) -> A:
     try:
-        return msgspec.convert(fields, question)
-    except msgspec.ValidationError as fault:
-        said, _, field = str(fault).partition(" - at `$.")
-        if "[0-9a-f]{4,64}" in said:
-            said = "the value is neither an id nor 4 or more of its first digits"
-            raise InvalidField(said, field=field.rstrip("`"), fix="find the id with quorate audit search") from None
-        raise InvalidField(said, field=field.rstrip("`")) from None
+        return msgspec.convert(fields, request_type)
+    except msgspec.ValidationError as error:
+        message, _, field = str(error).partition(" - at `$.")
+        if "[0-9a-f]{4,64}" in message:
+            message = "the value is neither an id nor 4 or more of its first digits"
+            raise InvalidField(message, field=field.rstrip("`"), fix="find the id with quorate audit search") from None
+        raise InvalidField(message, field=field.rstrip("`")) from None

@@ -37,12 +37,12 @@ async def fund_cover(client: Client, contract: str, amount_micro: int) -> None:
             fix="create another with quorate cover new",
         )
     if amount_micro > (balance_micro := (await client.account()).balance_micro):
-        said, limit = (
+        message, limit = (
             f"you cannot pay {in_credits(amount_micro)} into the cover, because your balance is lower",
             f"your balance of {in_credits(balance_micro)}",
         )
         raise errors.UnaffordableJob(
-            said,
+            message,
             field="amount",
             limit=limit,
             fix=f"pay in at most {balance_micro} (micro-credits) now, and the rest later",
@@ -88,8 +88,8 @@ async def read_cover(client: Client, contract: str) -> CoverState:
     terms = terms_of(head.deployment.contract.program, state)
     proof = head.deployment.proof
     if proof.replicas < 2:
-        said = "a single provider runs this cover, and could take all its money"
-        raise errors.BadContract(said, field="pay", fix="create a cover with quorate cover new")
+        message = "a single provider runs this cover, and could take all its money"
+        raise errors.BadContract(message, field="pay", fix="create a cover with quorate cover new")
     return CoverState(terms, head.balance_micro, head.version, state)
 
 

@@ -63,6 +63,6 @@ def read_export(path: str | os.PathLike[str]) -> bytes:
     try:
         with open(path, "rb") as file:
             return file.read(EXPORT_BYTES_MAX + 1)
-    except OSError as fault:
+    except OSError as error:
         fix = "create an export with quorate case export CASE"
-        raise UnreadableFile(f"{path}: {fault.strerror}", field="export", fix=fix) from None
+        raise UnreadableFile(f"{path}: {error.strerror}", field="export", fix=fix) from None

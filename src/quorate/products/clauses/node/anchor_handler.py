@@ -28,9 +28,9 @@ class AnchorHandler:
         self._ledger_client = ledger
         self._proofs: dict[AskAnchor, dict[bytes, AnchorProof]] = {}
         """For each pending request, the proofs received so far, keyed by their encoded event."""
-        node.read(Proven, self._proven)
+        node.read(Proven, self._on_proven)
         self._requests = PeerRequests[AnchorNews](node)
-        self._requests.listen(AnchorNews, lambda news: news.nonce)
+        self._requests.listen(AnchorNews, lambda response: response.nonce)
 
     async def post(self, order: MoneyOrder) -> AnchorProof:
         """Post an anchor and return its proof, or that of a later anchor of the same log. May raise LogForked."""
@@ -47,33 +47,33 @@ class AnchorHandler:
     async def last(self, account: NodeId, log: Digest, size_min: int = 0) -> AnchorProof:
         """Return the proof of the log's latest anchor. Raise UnknownBlob if it has none, or NoNetwork."""
         node = self._node
-        ask = AskAnchor(node.network, account, log, size_min, node.ports.entropy.draw(DIGEST_BYTES))
-        proofs = self._proofs[ask] = {}
+        request = AskAnchor(node.network, account, log, size_min, node.ports.entropy.draw(DIGEST_BYTES))
+        proofs = self._proofs[request] = {}
         try:
             for _ in range(TRIES):
-                news = await self._ledger_client.query(self._requests, ask, ask.nonce)
-                if news is None:
+                response = await self._ledger_client.query(self._requests, request, request.nonce)
+                if response is None:
                     break
-                if news.anchored is None:
+                if response.anchored is None:
                     raise errors.UnknownBlob(
                         "this account has anchored no such log (recorded no checkpoint of that audit log on the "
                         "ledger)",
                         field="log",
                     )
-                if proof := proofs.get(encode(news.anchored)):
+                if proof := proofs.get(encode(response.anchored)):
                     return proof
         finally:
-            del self._proofs[ask]
+            del self._proofs[request]
         raise ledger_silent()
 
-    def _proven(self, message: Message, turn: Turn) -> None:
+    def _on_proven(self, message: Message, turn: Turn) -> None:
         proven = self._node.transactions.proven(message) if self._proofs else None
         if proven is None or type_tag_in(proven.event) != type_tag(Anchored):
             return
         node, event = self._node, decode(proven.event, Anchored)
         handovers = tuple(node.validator_history.handovers[: last_era((proven,))])
-        for ask, proofs in self._proofs.items():
-            if (ask.account, ask.log) == (event.account, event.log):
+        for request, proofs in self._proofs.items():
+            if (request.account, request.log) == (event.account, event.log):
                 proofs[proven.event] = AnchorProof(proven, handovers, node.envelope_codec.stamps.of(proven.checkpoints))
 
 

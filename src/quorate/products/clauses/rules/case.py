@@ -93,7 +93,7 @@ def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
     """Apply an event, and return the new state and log entries. An invalid rewind raises NotFinished or
     InvalidField."""
     timed = replace(case, last_ms=max(case.last_ms, now_ms))
-    after, entries = _handled(timed, event)
+    after, entries = _handle_event(timed, event)
     if after.end and not after.runs and not after.ended_ms:
         start, at_ms = after.start, after.last_ms
         ended = log_entries.CaseEnded(
@@ -106,7 +106,7 @@ def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
     return replace(after, changes=case.changes + 1), stamped
 
 
-def _handled(case: CaseState, event: CaseEvent) -> CaseChange:
+def _handle_event(case: CaseState, event: CaseEvent) -> CaseChange:
     match event:
         case CaseOpened():
             return (_opened(case) if case.is_waiting else case), ()
@@ -133,26 +133,26 @@ def _handled(case: CaseState, event: CaseEvent) -> CaseChange:
 
 def _opened(case: CaseState) -> CaseState:
     first = next((each for each in case.steps if each.name == case.last_step), case.steps[0])
-    return _begun(replace(case, is_waiting=False), first)
+    return _begin_step(replace(case, is_waiting=False), first)
 
 
-def _begun(case: CaseState, planned: PlannedStep) -> CaseState:
+def _begin_step(case: CaseState, planned: PlannedStep) -> CaseState:
     run = StepRun(planned, "judging", case.last_ms)
     return replace(case, runs=(*case.runs, run), last_step=case.last_step if planned == case.late else planned.name)
 
 
-def _with(case: CaseState, run: StepRun, **changes: Any) -> CaseState:
+def _edit_run(case: CaseState, run: StepRun, **changes: Any) -> CaseState:
     return replace(case, runs=tuple(replace(each, **changes) if each.step == run.step else each for each in case.runs))
 
 
-def _left(case: CaseState, run: StepRun, end: CaseEnd | None = None, reason: str = "") -> CaseState:
+def _end_run(case: CaseState, run: StepRun, end: CaseEnd | None = None, reason: str = "") -> CaseState:
     """Remove a finished run, then start the next step or end the case. The `late` step never decides the outcome."""
     case = replace(case, runs=tuple(each for each in case.runs if each.step != run.step))
     if run.step == case.late or case.end:
         return case
     following = case.steps[case.steps.index(run.step) + 1 :]
     if end is None and following:
-        return _begun(case, following[0])
+        return _begin_step(case, following[0])
     return replace(case, end=end or ("paid" if case.paid_micro and _pays(case) else "done"), reason=reason)
 
 
@@ -163,35 +163,37 @@ def _pays(case: CaseState) -> bool:
 def _judged(case: CaseState, run: StepRun, event: Judged) -> CaseChange:
     entry = event.entry
     # The policy is evaluated repeatedly for a waiting step. A decision is logged only if it has changed.
-    is_new = run.decision is None or _gist(run.decision) != _gist(entry)
+    is_new = run.decision is None or _decision_key(run.decision) != _decision_key(entry)
     entries = (entry,) if is_new else ()
     if not entry.allowed:
-        return _left(case, run, "denied", f"step {run.step.name}: {entry.rule}"), (entry,)
+        return _end_run(case, run, "denied", f"step {run.step.name}: {entry.rule}"), (entry,)
     stage: StepStage = "judging" if event.waits_for else "asking" if run.step.pays else "starting"
     decision = entry if is_new else run.decision
     waits_for = event.waits_for or run.waits_for
-    return _with(case, run, stage=stage, permit=event.permit, waits_for=waits_for, decision=decision), entries
+    return _edit_run(case, run, stage=stage, permit=event.permit, waits_for=waits_for, decision=decision), entries
 
 
-def _gist(entry: log_entries.StepJudged) -> log_entries.StepJudged:
+def _decision_key(entry: log_entries.StepJudged) -> log_entries.StepJudged:
     return replace(entry, at_ms=0, question="")
 
 
 def _held(case: CaseState, run: StepRun, event: StepHeld) -> CaseChange:
     if case.end == "stopped":
-        return _left(case, run), ()
-    return _with(case, run, stage="judging" if run.stage == "starting" else run.stage, waits_for=event.waits_for), ()
+        return _end_run(case, run), ()
+    return _edit_run(
+        case, run, stage="judging" if run.stage == "starting" else run.stage, waits_for=event.waits_for
+    ), ()
 
 
 def _given_up(case: CaseState, run: StepRun, event: StepGivenUp) -> CaseChange:
     is_last = run.step == case.steps[-1]
     end = event.end if is_last or event.end in ("denied", "failed") else None
-    return _left(case, run, end, f"step {run.step.name}: {event.reason}"), ()
+    return _end_run(case, run, end, f"step {run.step.name}: {event.reason}"), ()
 
 
 def _submitted(case: CaseState, run: StepRun, entry: log_entries.StepSubmitted) -> CaseChange:
     stage = "cancelling" if case.end == "stopped" else "running"
-    return _with(case, run, stage=stage, job=entry.job, waits_for=""), (entry,)
+    return _edit_run(case, run, stage=stage, job=entry.job, waits_for=""), (entry,)
 
 
 def _voted(case: CaseState, run: StepRun, event: Voted) -> CaseChange:
@@ -199,32 +201,32 @@ def _voted(case: CaseState, run: StepRun, event: Voted) -> CaseChange:
     if entry.job != run.job:
         return case, ()
     if event.verdict == "again" and run.tries < TRIES_MAX and case.end != "stopped":
-        return _with(case, run, stage="judging", job="", decision=None, tries=run.tries + 1), (entry,)
+        return _edit_run(case, run, stage="judging", job="", decision=None, tries=run.tries + 1), (entry,)
     if not entry.verified or entry.output is None:
-        return _left(case, run, "failed", f"step {name}: {entry.reason}"), (entry,)
+        return _end_run(case, run, "failed", f"step {name}: {entry.reason}"), (entry,)
     case = replace(case, outputs=case.outputs | {name: StepOutput(entry.job, entry.output, event.private)})
     if event.verdict == "go on":
-        return _left(case, run), (entry,)
+        return _end_run(case, run), (entry,)
     end: CaseEnd = "not met" if event.verdict == "not met" else "failed"
-    return _left(case, run, end, f"step {name}: {event.reason}"), (entry,)
+    return _end_run(case, run, end, f"step {name}: {event.reason}"), (entry,)
 
 
 # Money
 
 
 def _asked(case: CaseState, run: StepRun, entry: log_entries.PaymentAsked) -> CaseChange:
-    return _with(case, run, stage="owed", asked=entry, waits_for=""), (entry,)
+    return _edit_run(case, run, stage="owed", asked=entry, waits_for=""), (entry,)
 
 
 def _approved(case: CaseState, run: StepRun, entry: log_entries.PaymentApproved) -> CaseChange:
     if entry.witness in run.approvers:
         return case, ()
-    return _with(case, run, approvers=(*run.approvers, entry.witness)), (entry,)
+    return _edit_run(case, run, approvers=(*run.approvers, entry.witness)), (entry,)
 
 
 def _paid(case: CaseState, run: StepRun, entry: log_entries.PaymentMade) -> CaseChange:
     case = replace(case, paid_micro=case.paid_micro + entry.amount_micro)
-    return _left(case, run, "paid" if run.step == case.steps[-1] else None), (entry,)
+    return _end_run(case, run, "paid" if run.step == case.steps[-1] else None), (entry,)
 
 
 # Time, objections and rewinds
@@ -245,12 +247,12 @@ def _ticked(case: CaseState) -> CaseChange:
             continue
         if run.step.within_ms and not run.is_late:
             entries.append(log_entries.StepLate(**case.heading(run.step.name, case.last_ms), due_ms=due_ms))
-            case = _with(case, run, is_late=True)
+            case = _edit_run(case, run, is_late=True)
             if case.late and not case.has_breach and case.end != "stopped":
-                case = _begun(case, case.late)
+                case = _begin_step(case, case.late)
             case = replace(case, has_breach=True)
         if run.stage == "judging" and run.waits_for and not run.step.pays:
-            case = _left(case, run, "failed", f"step {run.step.name} waited in vain: {run.waits_for}")
+            case = _end_run(case, run, "failed", f"step {run.step.name} waited in vain: {run.waits_for}")
     return case, tuple(entries)
 
 
@@ -280,8 +282,8 @@ def _rewound(case: CaseState, event: Rewind) -> CaseChange:
     names = [each.name for each in case.steps]
     reached = names[: names.index(case.last_step) + 1]
     if event.step not in reached:
-        said = f"the case has not reached a step {event.step[:40]!a}"
-        raise InvalidField(said, field="step", limit=", ".join(reached), fix="pass one of these steps")
+        message = f"the case has not reached a step {event.step[:40]!a}"
+        raise InvalidField(message, field="step", limit=", ".join(reached), fix="pass one of these steps")
     kept = {name: case.outputs[name] for name in reached[: reached.index(event.step)] if name in case.outputs}
     fresh = CaseState(case.start, case.steps, case.late, case.priority, case.last_ms, case.due_ms, event.sealed)
     fresh = replace(fresh, attempt=case.attempt + 1, outputs=kept)

@@ -79,8 +79,8 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> ParsedReceipt:
             operator in step.operators,
             f"a provider of the operator {operator} ran the job, but the clause does not list that operator",
         )
-    for name, due in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
-        require(due in (None, getattr(core.limits, name)), f"the job has a different {name} limit than the clause")
+    for name, expected in (("fuel", step.fuel), ("memory_bytes", step.memory_bytes)):
+        require(expected in (None, getattr(core.limits, name)), f"the job has a different {name} limit than the clause")
     require(
         core.budget_micro <= (step.budget_micro or core.budget_micro),
         "the job's budget exceeds the budget in the clause",
@@ -101,8 +101,8 @@ def _check_method(step: Step, parsed: ParsedReceipt) -> None:
 def require_after_event(story: Story, parsed: ParsedReceipt) -> None:
     """Check the job's date on the ledger. The agent dates its own entries, so it could run a schedule early."""
     opened_ms, at_ms = parsed.opened.time_ms, story.event.at_ms
-    said = f"the ledger dates the job {time_text(opened_ms)}, before its event of {time_text(at_ms)}"
-    require(at_ms <= opened_ms + EARLY_MS_MAX, said)
+    message = f"the ledger dates the job {time_text(opened_ms)}, before its event of {time_text(at_ms)}"
+    require(at_ms <= opened_ms + EARLY_MS_MAX, message)
 
 
 def _check_cause(story: Story, step: Step, vote: StepVoted, cause: Cause) -> None:
@@ -110,14 +110,14 @@ def _check_cause(story: Story, step: Step, vote: StepVoted, cause: Cause) -> Non
     read = {each.step for each in step.inputs if each.step} | {
         one for each in step.values for one in steps_read_by(each)
     }
-    for what, named, due in (
+    for what, named, expected in (
         ("clause", (cause.clause, cause.digest.hex()), (clause.id, clause.digest)),
         ("count of signatures", (cause.signed, cause.authorities), (len(story.signers), len(clause.authorities.dids))),
         ("case", cause.case, vote.case),
         ("attempt or step", (cause.attempt, cause.step), (vote.attempt, step.name)),
         ("parent", {job.hex() for job in cause.parents}, {story.results[name].job for name in read}),
     ):
-        require(named == due, f"the job specifies a different {what}")
+        require(named == expected, f"the job specifies a different {what}")
 
 
 def check_program(story: Story, step: Step, core: JobCore) -> None:
@@ -134,12 +134,12 @@ def check_program(story: Story, step: Step, core: JobCore) -> None:
         )
     elif step.kind == "proved":
         signed = (BYTECODE, blob_digest(_program(story, step)), step.function)
-        said = f"the job ran a different function than {step.function} of {step.program}"
-        require((program.kind, program.digest, program.entry) == signed, said)
+        message = f"the job ran a different function than {step.function} of {step.program}"
+        require((program.kind, program.digest, program.entry) == signed, message)
     elif step.kind == "function":
-        due = function_program(step.program.removeprefix("fn:"))
+        expected = function_program(step.program.removeprefix("fn:"))
         require(
-            (program.kind, program.digest, program.entry) == (due.kind, due.digest, due.entry),
+            (program.kind, program.digest, program.entry) == (expected.kind, expected.digest, expected.entry),
             "the job ran a different function than the clause specifies",
         )
     elif step.wheels:
@@ -151,9 +151,9 @@ def check_program(story: Story, step: Step, core: JobCore) -> None:
         is_known = known is not None and known.program == program and step.runtime in ("", known.name)
         require(is_known, "the runtime is not that of the clause, or this version of Quorate does not know it")
     else:
-        due_module = ("wasm", blob_digest(_module(_program(story, step))), ENTRY_DEFAULT.get(program.profile))
+        expected_module = ("wasm", blob_digest(_module(_program(story, step))), ENTRY_DEFAULT.get(program.profile))
         require(
-            (program.kind, program.digest, program.entry) == due_module,
+            (program.kind, program.digest, program.entry) == expected_module,
             f"the job ran a different module than {step.program}",
         )
 
@@ -187,7 +187,7 @@ def _module(program: bytes) -> bytes:
 
 def check_input(story: Story, step: Step, entry: StepSubmitted, parsed: ParsedReceipt) -> None:
     """Rebuild the job's input from the sources that the clause names, and compare it with the signed job."""
-    job, told = parsed.job, {each.name: each for each in entry.inputs}
+    job, logged = parsed.job, {each.name: each for each in entry.inputs}
     named = [(each.name, each.source) for each in entry.inputs]
     require(
         named == [(each.name, each.source) for each in step.inputs], "the step's inputs differ from those in the clause"
@@ -197,10 +197,10 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, parsed: ParsedRe
         (entry.program, entry.private) == (signed, step.private),
         "the step's program differs from the one in the clause",
     )
-    inputs = {each.name: _content(story, each, told[each.name]) for each in step.inputs}
+    inputs = {each.name: _load_input(story, each, logged[each.name]) for each in step.inputs}
     script = _program(story, step) if step.kind == "script" else b""
     salt = story.disclosed(entry.opening, f"the salt of the input of {step.name}") if step.private else b""
-    words = ", ".join(_input_words(story, each) for each in step.inputs) or "no file"
+    words = ", ".join(_describe_input(story, each) for each in step.inputs) or "no file"
     shown = {name: content for name, content in inputs.items() if content is not None}
     if salt is None or len(shown) < len(inputs):
         inside = f", and the script {step.program}" if script else ""
@@ -218,28 +218,28 @@ def check_input(story: Story, step: Step, entry: StepSubmitted, parsed: ParsedRe
     story.found("the arguments of the clause" if has_values else words)
 
 
-def _input_words(story: Story, given: Input) -> str:
+def _describe_input(story: Story, given: Input) -> str:
     if given.source in ("file", SEALED_SOURCE):
         return f"{given.name} {'as signed' if given.name in story.clause.files else 'of the office'}"
     return f"{given.name} from {given.source}"
 
 
-def _content(story: Story, given: Input, told: StepInput) -> bytes | None:
+def _load_input(story: Story, given: Input, logged: StepInput) -> bytes | None:
     """Verify and return the content of one input, or return None if it is private and not disclosed."""
     content: bytes | None
     if given.is_sealed:
-        require(told.salted, f"{given.name} has no salt")
-        pinned = story.clause.files.get(given.name, told.digest)
-        require(told.digest == pinned, f"{given.name} is not the file that the clause pins")
-        kept = story.disclosed(told.digest, f"{given.name}, with its salt")
+        require(logged.salted, f"{given.name} has no salt")
+        pinned = story.clause.files.get(given.name, logged.digest)
+        require(logged.digest == pinned, f"{given.name} is not the file that the clause pins")
+        kept = story.disclosed(logged.digest, f"{given.name}, with its salt")
         return kept and unsalted(kept)
     if given.step:
-        due, content = story.results[given.step].file, story.results[given.step].content
+        expected, content = story.results[given.step].file, story.results[given.step].content
     elif given.source == "file":
-        content = story.file(due := story.clause.files[given.name], given.name)
+        content = story.file(expected := story.clause.files[given.name], given.name)
     else:
-        due = file_name(content := event_input(given.source, story.event))
-    require(told.digest == due, f"{given.name} does not come from {given.source}")
+        expected = file_name(content := event_input(given.source, story.event))
+    require(logged.digest == expected, f"{given.name} does not come from {given.source}")
     return content
 
 

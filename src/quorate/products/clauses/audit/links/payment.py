@@ -29,33 +29,37 @@ def amount_due(story: Story, step: Step) -> int | Fault | None:
     return None if story.hidden_from(step.amount) else amount_of(step, story.event, story.values)
 
 
-def check_asked(story: Story, step: Step, asked: PaymentAsked, before: Sequence[bytes]) -> bool:
+def check_asked(story: Story, step: Step, request: PaymentAsked, before: Sequence[bytes]) -> bool:
     """Check a payment request against the clause, and return whether its amount could be recomputed.
 
     `before` holds the case's earlier entries.
     """
     require(
-        asked.contract == step.contract, "the payment is requested from a different contract than the clause specifies"
+        request.contract == step.contract,
+        "the payment is requested from a different contract than the clause specifies",
     )
-    require(asked.to == step.to, "the receiver differs from the one in the clause")
+    require(request.to == step.to, "the receiver differs from the one in the clause")
     # Without `once_for`, the key's format depends on the cover, which an auditor cannot read, so both are accepted.
     keys = (payment_key(step, story.event), payment_key(fill_key_fields(step), story.event))
-    require(asked.event in keys, "the payment is requested for a different event")
+    require(request.event in keys, "the payment is requested for a different event")
     require(
-        asked.trail == trail_of(before),
+        request.trail == trail_of(before),
         "the payment's trail (the digest of the earlier entries) does not match: an entry is missing, added or changed",
     )
     require(
-        0 < asked.amount_micro <= (step.amount_micro_max or asked.amount_micro), "the clause does not allow this amount"
+        0 < request.amount_micro <= (step.amount_micro_max or request.amount_micro),
+        "the clause does not allow this amount",
     )
     due = amount_due(story, step)
     gives = due.reason if isinstance(due, Fault) else in_credits(due or 0)
     require(
-        due is None or due == asked.amount_micro,
-        f"the payment requests {in_credits(asked.amount_micro)}, but the clause gives {gives}",
+        due is None or due == request.amount_micro,
+        f"the payment requests {in_credits(request.amount_micro)}, but the clause gives {gives}",
     )
     how = "from a sealed result" if due is None else "as the clause computes it"
-    story.found(f"{in_credits(asked.amount_micro)} to {story.clause.name_of(step.to)}, {how}", is_shown=due is not None)
+    story.found(
+        f"{in_credits(request.amount_micro)} to {story.clause.name_of(step.to)}, {how}", is_shown=due is not None
+    )
     return due is not None
 
 
@@ -87,10 +91,10 @@ def check_paid(story: Story, asked: PaymentAsked, approvals: Mapping[str, Approv
 
 
 def check_objection(story: Story, entry: StepObjected) -> None:
-    witness, said = opened_testimony(story.file(entry.envelope, "an objection"), Objection, story.opened.key)
-    told = (entry.witness, entry.case, entry.attempt, entry.step, entry.rule)
+    witness, objection = opened_testimony(story.file(entry.envelope, "an objection"), Objection, story.opened.key)
+    logged = (entry.witness, entry.case, entry.attempt, entry.step, entry.rule)
     require(
-        (witness, said.case, said.attempt, said.step, said.rule) == told,
+        (witness, objection.case, objection.attempt, objection.step, objection.rule) == logged,
         "the entry differs from the objection that the witness signed",
     )
-    story.found(f"{story.clause.name_of(witness)[:28]} objects: {said.rule}")
+    story.found(f"{story.clause.name_of(witness)[:28]} objects: {objection.rule}")

@@ -35,22 +35,22 @@ def check_clause(story: Story, index: int, start: CaseStarted) -> None:
     """Check that each version of the clause validly replaced the previous one, and that the case uses the last."""
     story.link, name = "clause", start.labels.clause.partition("@")[0]
     clause: Clause | None = None
-    stands = False
+    in_force = False
     for entry in (entry for at, entry in story.entries.items() if at < index):
         if isinstance(entry, TextPublished) and (entry.text, entry.name) == ("clause", name):
             resolve = story.resolver(entry.at_ms)
             clause, story.signers = checked_clause(published_text(story, entry), resolve, clause)
             require(clause.id == f"{name}@{entry.version}", f"the text of {name}@{entry.version} is {clause.id}")
-            stands = True
+            in_force = True
         elif isinstance(entry, TextWithdrawn) and clause and entry.digest == clause.digest:
-            stands = False
-    if clause is None or clause.digest != start.clause or not stands:
+            in_force = False
+    if clause is None or clause.digest != start.clause or not in_force:
         raise StepFailed(f"{start.labels.clause} was not published, or was no longer in force when the case started")
     story.clause = clause
-    told = story.told_of(story.signers)
+    caveat = story.told_of(story.signers)
     signed = f"{len(story.signers)} of {len(clause.authorities.dids)} authorities"
     names = ", ".join(map(clause.name_of, story.signers))
-    story.found(f"{clause.id}, signed by {signed}: {names}{told}", is_shown=not told)
+    story.found(f"{clause.id}, signed by {signed}: {names}{caveat}", is_shown=not caveat)
 
 
 def check_takeover(story: Story, start: CaseStarted) -> int:
@@ -70,8 +70,8 @@ def check_takeover(story: Story, start: CaseStarted) -> int:
         index, start = min(placed), entries[0]
         check_clause(story.earlier(), index, start)  # a clause in force earlier must be a lower version
         _require_id(start)
-        said = f"case {earlier[:16]} of {start.labels.clause} has failed, and has asked for no money"
-        story.found(said, is_shown=False)  # only the full log proves that no entry was omitted
+        message = f"case {earlier[:16]} of {start.labels.clause} has failed, and has asked for no money"
+        story.found(message, is_shown=False)  # only the full log proves that no entry was omitted
     return start.at_ms
 
 
@@ -80,8 +80,8 @@ def _entries_of(story: Story, case: str) -> dict[int, Entry]:
 
 
 def _require_id(start: CaseStarted) -> None:
-    due = case_id_of(start.clause, start.source, start.event_id)
-    require(start.case == due, "the case id does not match this clause and event")
+    expected = case_id_of(start.clause, start.source, start.event_id)
+    require(start.case == expected, "the case id does not match this clause and event")
 
 
 def check_trigger(story: Story, start: CaseStarted, after: Event | None) -> None:
@@ -95,13 +95,13 @@ def check_trigger(story: Story, start: CaseStarted, after: Event | None) -> None
         event = checked_event(content, clause, came_ms, story.resolver(start.at_ms))
         start_ms(clause, event, start.at_ms)
         senders = [did for did in event.signers if did in clause.on.senders]
-        told = story.told_of(senders)
-        how = f"signed by {', '.join(map(clause.name_of, senders))}{told}"
+        caveat = story.told_of(senders)
+        how = f"signed by {', '.join(map(clause.name_of, senders))}{caveat}"
     else:
-        event, told = read_event(content), ""
-        due = after if clause.on.kind == "after" else due_event(clause, event.at_ms - 1, event.at_ms)
+        event, caveat = read_event(content), ""
+        expected = after if clause.on.kind == "after" else due_event(clause, event.at_ms - 1, event.at_ms)
         require(
-            due is not None and due.payload == event.payload,
+            expected is not None and expected.payload == event.payload,
             f"the event matches no scheduled run of {clause.id}, and no end of a case that it follows",
         )
         require(after is not None or event.at_ms <= start.at_ms, "the case has started before it was due")
@@ -116,4 +116,4 @@ def check_trigger(story: Story, start: CaseStarted, after: Event | None) -> None
     words = answer_words(clause, event, met=is_due)
     require(is_due, f"the event does not meet the condition: {words}")
     story.event = event
-    story.found(f"{event.source} {event.id}: {words}; {how}", is_shown=not told)
+    story.found(f"{event.source} {event.id}: {words}; {how}", is_shown=not caveat)

@@ -129,8 +129,8 @@ class CaseWalk:
             return
         vote = parsed.receipt.verdict.vote if parsed else None
         has_result = vote is not None and vote.status == "success"
-        said = "the members agreed on a result, but the office has not used it" if has_result else "no result"
-        story.found(f"{said}: {entry.reason}", is_shown=parsed is not None and not has_result)
+        message = "the members agreed on a result, but the office has not used it" if has_result else "no result"
+        story.found(f"{message}: {entry.reason}", is_shown=parsed is not None and not has_result)
         if step.kind != "call":  # a contract call that lost a race is retried
             self._halt(step, "failed")
 
