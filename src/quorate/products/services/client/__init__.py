@@ -1,1 +1,1 @@
-"""What the owner of a service does: `client.services`, and a service on this machine alone."""
+"""The client code for the owner of a service: `client.services`, and running a service locally."""

@@ -1,4 +1,4 @@
-"""Chooses the files that travel beside the code of a Python web app."""
+"""Selects the files that are uploaded together with the code of a Python web app."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.scripts.excluded_files import has_secret_name, is_of_tool
 
 SQLITE = b"SQLite format 3\0"
 UNNAMED_BYTES_MAX = 8 * MIB
-"""Of a file or folder at the top of a project whose name is nowhere in the code."""
+"""The size limit of a top-level file or directory of the project that the code never mentions."""
 _MARKS = ("requirements.txt", "pyproject.toml", "Pipfile", "setup.py", "manage.py", "Procfile", ".git")
 _FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
 _FOR_DEVELOPERS = ("tests", "test", "docs", "htmlcov", "screenshots", "uv.lock", "poetry.lock", "Pipfile.lock")
@@ -30,25 +30,28 @@ _Walk = Callable[[str], dict[str, bytes]]
 
 
 def needed_names(sources: dict[str, bytes]) -> set[str]:
-    """The app's own packages, and texts in its source that look like the path of a page, a schema or data."""
+    """Return the app's own packages, and the strings in its source that look like paths of pages, schemas or data."""
     texts = re.findall(r"""["'](?:\./)?([^"'\s]+)["']""", b"\n".join(sources.values()).decode(errors="replace"))
     packages = {path.partition("/")[0] for path in sources if "/" in path}
     return packages | {text for text in texts if _FILE_NAME.fullmatch(text) and ".." not in text}
 
 
 def other_names(root: Path, names: list[str], code: str) -> list[str]:
-    """Which of these at the top of the folder may matter. A lone file may lie among the user's downloads, so outside
-    a project only what its code names does."""
+    """Return the top-level `names` that the app may need.
+
+    A single script may be in the user's downloads directory. Outside a project, the result is therefore limited to
+    names that the code mentions and a few conventional names, such as `migrations`.
+    """
     is_project = not Path.home().is_relative_to(root) and any(os.path.lexists(root / mark) for mark in _MARKS)
     usual = [name for name in names if is_project and name not in _FOR_DEVELOPERS and not name.startswith(".")]
-    # A text that begins with a slash is a route.
+    # A string that begins with a slash is a route, not a file.
     named = re.findall(r"""["'](?:\./|file:|sqlite[+\w]*:///(?:\./)?)?([^"'/?\n]+)(?=["'/?])""", code)
     wanted = {*usual, *named, ".env", ".flaskenv", "instance", "migrations"}
     return [name for name in names if name in wanted and not is_of_tool(root / name)]
 
 
 def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], None]) -> dict[str, bytes]:
-    """The files under these names. The app may do without them, so what cannot travel is only named."""
+    """Return the files under `names`. They are optional, so a file that cannot be uploaded only causes a note."""
     files, skipped = dict[str, bytes](), list[str]()
     for name in names:
         try:
@@ -72,7 +75,7 @@ def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], 
 
 
 def name_local_data(paths: Iterable[str], note: Callable[[str], None]) -> None:
-    """It travels, because the app's pages may need it."""
+    """Warn about files that look like data from local runs. They are uploaded because the app's pages may need them."""
     if found := sorted(
         path for path in paths if _OF_VISITORS.search(path) and not path.endswith(("/", ".py", ".html"))
     ):
@@ -84,7 +87,7 @@ def is_named(name: str, code: str) -> bool:
 
 
 def empty_folders(root: Path, names: Iterable[str], files: Collection[str]) -> dict[str, bytes]:
-    """An app may write into uploads/ without making it. Each path ends with a slash."""
+    """Return the empty directories, each with a final slash. An app may write into uploads/ without creating it."""
     filled = {str(folder) for path in files for folder in Path(path).parents}
     found, due = {}, [root / name for name in names]
     for folder in due:
@@ -98,8 +101,10 @@ def empty_folders(root: Path, names: Iterable[str], files: Collection[str]) -> d
 
 
 def needed_databases(root: Path, left_out: set[str], code: str, note: Callable[[str], None]) -> dict[str, bytes]:
-    """A database holds what the user has tried at home, so it travels only if the app cannot make its tables. Of the
-    other files that are left out, those that the app will miss are named."""
+    """Return the omitted SQLite databases that the app needs, and report other omitted files that it will miss.
+
+    A local database contains the user's test data, so it is uploaded only if the app cannot create its tables.
+    """
     files = {}
     if ".env" not in left_out and os.path.isfile(root.parent / ".env") and re.search("dotenv|decouple|read_env", code):
         note(f"{root.parent / '.env'} is outside the app's directory; pass its values with --env")
@@ -126,17 +131,18 @@ def needed_databases(root: Path, left_out: set[str], code: str, note: Callable[[
 
 
 def has_log(content: bytes) -> bool:
-    """Whether it is a database whose newest rows may lie in a write-ahead log beside it."""
+    """Return whether the content is an SQLite database whose newest rows may be in a separate write-ahead log."""
     return content.startswith(SQLITE) and content[18:19] == b"\2"
 
 
 def database_at(path: Path) -> bytes:
-    """One file with all that is committed, also what is still in a write-ahead log. Raises UnreadableFile."""
+    """Return all committed data as one database file, including the write-ahead log. Raises UnreadableFile."""
     try:
         with tempfile.TemporaryDirectory() as folder:
-            source = sqlite3.connect(f"{path.resolve().as_uri()}?mode=rw", uri=True)  # or it would leave -shm behind
+            source = sqlite3.connect(f"{path.resolve().as_uri()}?mode=rw", uri=True)  # "ro" leaves a -shm file
             with closing(source), closing(sqlite3.connect(f"{folder}/copy")) as copy:
-                source.execute("BEGIN").execute("SELECT count(*) FROM sqlite_master")  # a backup would wait for ever
+                # fails if locked; backup() would hang
+                source.execute("BEGIN").execute("SELECT count(*) FROM sqlite_master")
                 source.backup(copy)
                 copy.execute("PRAGMA journal_mode=DELETE")
             return Path(folder, "copy").read_bytes()

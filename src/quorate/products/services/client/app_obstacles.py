@@ -1,4 +1,4 @@
-"""Recognises projects that need a database server or WebSockets, which no service has, and names the way out."""
+"""Detects projects that need a database server or WebSockets, which services lack, and suggests alternatives."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _FAILED_DRIVER = re.compile(
 
 
 def check_obstacles(code: str, environment: Sequence[str], note: Callable[[str], None]) -> None:
-    """Name what the app's own code needs and a service lacks. Raises BadScript only if the app cannot start."""
+    """Warn about features that the app needs and services lack. Raises BadScript only if the app cannot start."""
     text = "\n".join((code, *environment))
     server = next((name for name, words in _SERVERS.items() if re.search(words, text)), "")
     if server and "sqlite" not in text.lower():

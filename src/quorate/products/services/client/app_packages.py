@@ -1,8 +1,8 @@
-"""Chooses the packages of a web app.
+"""Selects the packages of a web app.
 
-A project's list is written for another machine: it has a server, drivers of databases, often all that was installed,
-and versions for an older Python. So a listed package that cannot travel stops the app only if the app imports it, and
-a version that cannot run gives way. Both are said.
+A project's requirements are written for another machine: they list a server, database drivers, often every installed
+package, and versions for an older Python. A listed package that cannot be uploaded is therefore an error only if the
+app imports it, and a version that cannot run is replaced. The user is told about both.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from quorate.products.services.client.harness_files import HARNESS_PACKAGE, bcry
 from quorate.scripts.languages.python.package_collector import PackageGathering, warn_of_namesakes
 
 WHOLE_LIST_MAX = 40
-"""Frameworks import much by name, so a list travels whole. Of a longer one, only what the code mentions does."""
+"""Lists up to this size are used whole, as frameworks import dynamically. Longer ones are cut to what the code uses."""
 DOWNLOADS_AT_ONCE = 4
 MINOR_STEPS = 7
 _FRAMEWORKS = {"django", "flask", "quart", "starlette"}
@@ -57,14 +57,14 @@ KNOWN = (
     | {"jwt": "pyjwt", "rest_framework": "djangorestframework", "slugify": "python-slugify"}
     | {"rest_framework_simplejwt": "djangorestframework-simplejwt", "cgi": "legacy-cgi", "imghdr": "standard-imghdr"}
 )
-"""By top-level module. An import of these is enough to fetch them. Any other name could be a stranger's package."""
+"""Packages by top-level module. Only these are fetched just for an import: a guessed name could be anyone's package."""
 _ON_DEMAND = (
     ("wtforms", r"\bEmail\(", "email_validator"),
     ("starlette", r"\.form\(", "python_multipart"),
     ("passlib", "bcrypt", "bcrypt"),
     ("django", r"hashers\.BCrypt", "bcrypt"),
 )
-"""With this module and such words in the app, the library imports that module."""
+"""Each rule has a library, a pattern in the app's code, and the module that the library will then import."""
 _ON_DEMAND_NATIVELY = (
     ("fastapi", r"\b(Form|File)\(|UploadFile|PasswordRequestForm|\.form\(", "python_multipart"),
     ("fastapi", "Jinja2Templates", "jinja2"),
@@ -73,7 +73,7 @@ _ON_DEMAND_NATIVELY = (
     ("starlette", "SessionMiddleware", "itsdangerous"),
     ("django", r"\bImageField\(", "PIL"),
 )
-"""The runtime of edition 2 has some of these modules, and does not run the current FastAPI."""
+"""More rules for the native runtime. Edition 2 includes some of these modules, and cannot run the current FastAPI."""
 _PLUGINS = re.compile(r"(django|flask|quart).*|email-validator|python-(dotenv|multipart)|itsdangerous|pygments|pytz")
 _TOOLS = re.compile(
     r"(gunicorn|uvicorn|uwsgi|waitress|gevent|eventlet|greenlet|uvloop|httptools|psycopg2?|mysqlclient|pip|pipenv|wheel"
@@ -106,14 +106,14 @@ OLDEST = {
     "flask-moment": "1.0.5",
     "dominate": "2.6.0",
 }
-"""An older version gives way to this one, for the sake of the runtime's Python or of another one here. The newest
-would lack names that an old app imports."""
+"""The oldest versions that work with the runtime's Python and with each other. They replace older required versions,
+because the newest releases would lack names that an old app imports."""
 _COMPANIONS = {"werkzeug": ("flask", "2.3"), "asgiref": ("django", "4.2")}
-"""Beside a framework below this version, these get their oldest too."""
+"""Each of these packages gets its `OLDEST` version if the project's framework is older than the version given here."""
 _OLD_FLASK = ("flask", "werkzeug", "flask-sqlalchemy")
 _OLD_FLASK_CALLS = re.compile(r"""create_all\(app=|generate_password_hash\([^\n]*["']sha\d+["']""")
 LAST_PURE = {"jsonschema": "4.17.3"}
-"""Later versions need compiled code. Many libraries for APIs import this one."""
+"""The last versions that need no compiled code. Many API libraries import jsonschema."""
 _BCRYPT_VERSIONS = ("5.1.0", "4.3.0", "4.0.1", "3.2.2")
 _FIXES = {
     "bcrypt": f"bcrypt needs edition 2: {HOW_TO_MOVE}",
@@ -125,8 +125,11 @@ _FIXES = {
 
 
 class _ThriftyIndex(Index):
-    """Saves downloads. It asks for a pinned version in one way, whatever other packages demand of it. An old framework
-    may need an extension from years ago, so it goes back by minor versions, and then by major ones."""
+    """An index that minimizes downloads.
+
+    A pinned version is always requested with the same bounds, whatever other packages require. An old framework may
+    need an extension from years ago, so the search goes back by minor versions, and then by major versions.
+    """
 
     def newest(self, name: str, bounds: str, python: str) -> Package | NoWheel:
         for pin in re.findall(r"(?:^|,)==([\w.]+)(?=,|$)", bounds):
@@ -143,7 +146,7 @@ class _ThriftyIndex(Index):
 
 
 class _IndexWithBcrypt(_ThriftyIndex):
-    """The harness stands for any version of bcrypt."""
+    """An index that supplies the built-in replacement for bcrypt under any requested version."""
 
     def newest(self, name: str, bounds: str, python: str) -> Package | NoWheel:
         if name != "bcrypt":
@@ -156,7 +159,7 @@ class _IndexWithBcrypt(_ThriftyIndex):
 
 
 class AppPackages:
-    """`refused` says why a package does not travel, by its name."""
+    """Resolves and fetches the packages of one app. `refused` maps each omitted package to the reason."""
 
     def __init__(self, app: Importer, project: Project, runtime: PublishedRuntime, code: str, edition: int) -> None:
         """`code` is the app's own source."""
@@ -172,7 +175,7 @@ class AppPackages:
         self.refused: dict[str, MissingPackage] = {}
 
     def files(self, modules: Collection[str], note: Callable[[str], None]) -> dict[str, bytes]:
-        """`modules` are those that the app imports and lacks. Raises a UserError."""
+        """Return the package files for `modules`, which the app imports but does not contain. Raises a UserError."""
         modules = sorted({*modules, *list_implied(modules, self._code, is_native=False)})
         if self._needs_pydantic_core(modules):
             said = "FastAPI needs pydantic-core, which is machine code"
@@ -196,7 +199,7 @@ class AppPackages:
         warn_of_namesakes(self._chosen, note)
         files = {path: content for package in self._chosen.values() for path, content in package.read().items()}
         changed = [self._chosen[name] for name in self._report(note) if name in self._chosen and self._edition > 1]
-        # The harness names them beside an error that they raise.
+        # The app's harness shows the replaced version of a package next to any exception that the package raises.
         told = {module: str(one).encode() for one in changed for module in one.modules if module.isidentifier()}
         return files | {f"{HARNESS_PACKAGE}/{module}.version": text for module, text in told.items()}
 
@@ -212,7 +215,7 @@ class AppPackages:
         self._require_versions({name: version for name, version in self._runtime.packages.items() if name in names})
 
     def describe_other_python(self) -> str:
-        """Return which file of the project excludes the runtime's Python, or an empty text. Raises a UserError."""
+        """Describe which project file excludes the runtime's Python, or return "". Raises a UserError."""
         python = ".".join(self._runtime.runtime.version.split(".")[:2])
         options = VersionOptions(for_service=not self._app.has_block)
         for request in ProjectFiles(self._project.folder, options).python_requests:
@@ -240,7 +243,7 @@ class AppPackages:
         return "fastapi" in modules and not self._is_older("pydantic", "2") and not self._is_older("fastapi", "0.100")
 
     def fault_of(self, module: str) -> MissingPackage | None:
-        """Why the package that would bring this module does not travel."""
+        """Return the error that excluded the package of this module, if there is one."""
         for name, fault in self.refused.items():
             if not may_bring(name, module):
                 continue
@@ -259,7 +262,7 @@ class AppPackages:
         return None
 
     def _assume_django(self) -> None:
-        """Settings and migrations name the Django that wrote them. The newest counts if the project has no other."""
+        """Assume the newest Django version named in the settings and migrations, unless the project has its own."""
         writers = re.findall(r"(?:startproject' using|Generated by) Django (\d+\.\d+)", self._code)
         if writers and not any(need.specifier for need in self._stated("django")):
             copy = self._copy("django")
@@ -267,7 +270,7 @@ class AppPackages:
                 self._project.constraints["django"] = [f"django=={max(writers, key=Version)}.*"]
 
     def _listed(self, modules: Collection[str], whole_max: int = WHOLE_LIST_MAX) -> list[str]:
-        """Frameworks come first, because in a conflict the later package stays behind."""
+        """Return the listed packages to upload. Frameworks come first, as a conflict drops the later package."""
         project, words = self._project, set(re.findall(r"\w+", self._code.lower()))
         names = [one for one in project.lines if one not in self._runtime.packages and one != project.name]
         names = [one for one in names if any(applies(Requirement(line), self._runtime) for line in project.lines[one])]
@@ -299,7 +302,7 @@ class AppPackages:
             self._index.newest(name, ",".join(bounds), self._runtime.runtime.version)
 
     def _take(self, name: str) -> None:
-        """Loosens the versions that a refusal names, one after another, until the package fits those taken before."""
+        """Add a package. On a conflict, relax the upper bounds involved one by one; if that fails, omit the package."""
         before, supply = set(self._loosened), Supply(self._index, bounds=self._bounds, installed=self._copy)
         while True:
             try:
@@ -316,7 +319,11 @@ class AppPackages:
                 return
 
     def _caps_behind(self, fault: MissingPackage) -> list[str]:
-        """A newer version of a package may have a pure wheel, but it hardly does without a compiled one."""
+        """Return the packages whose upper version bound may have caused the error.
+
+        For compiled code, only that package counts: a newer version of it may have a pure wheel, but newer versions of
+        its dependents will still need it.
+        """
         if not isinstance(fault, UnfitPackage):
             return []
         involved = fault.packages[:1] if isinstance(fault, CompiledPackage) else fault.packages
@@ -329,7 +336,7 @@ class AppPackages:
 
     def _stated(self, name: str) -> list[Requirement]:
         needs = [need for need in self._project.bounds(name) if applies(need, self._runtime)]
-        # Conda's `pip freeze` gives the folders in which its packages were built.
+        # Under conda, `pip freeze` lists the directories in which the packages were built. Ignore those URLs.
         return [Requirement(name) if re.fullmatch(r"file:///.*/work(/.*)?", one.url or "") else one for one in needs]
 
     def _bounds(self, name: str) -> list[Requirement]:
@@ -350,13 +357,13 @@ class AppPackages:
         if name == "fastapi" and not self._is_older(name, "0.119"):  # later ones need pydantic 2 on this Python
             bounds = [Specifier("<0.119")]
         if name == "bcrypt" and self._is_older("passlib", "1.7.5") and not self._is_older(name, "5"):
-            bounds = [Specifier("<5")]  # that passlib tests it with a long password
+            bounds = [Specifier("<5")]  # this passlib probes bcrypt with a password that is too long for 5
         if name in LAST_PURE:
             bounds = [Specifier(f"=={LAST_PURE[name]}")]
         return [Requirement(f"{name}[{extras}]{','.join(map(str, bounds))}")] if needs or bounds else []
 
     def _assumes_old_flask(self) -> bool:
-        """Whether the project names no versions, and makes calls that the newest refuse."""
+        """Return whether the project specifies no Flask versions, and makes calls that the newest ones reject."""
         is_free = not any(need.specifier for name in _OLD_FLASK for need in self._stated(name))
         return is_free and self._edition > 1 and bool(_OLD_FLASK_CALLS.search(self._code))
 
@@ -374,7 +381,7 @@ class AppPackages:
         return all(allows(Requirement(f"{one.name}>={oldest[one.name]}"), one.version) for one in copies)
 
     def _report(self, note: Callable[[str], None]) -> list[str]:
-        """Returns the packages whose version has given way."""
+        """Report replaced versions and skipped packages, and return the names of the replaced packages."""
         versions = {name: package.version for name, package in self._chosen.items()} | dict(self._runtime.packages)
         changed = self._list_changed(versions)
         if changed:
@@ -409,7 +416,7 @@ def _is_cap(bound: Specifier) -> bool:
 
 
 def _is_below(bound: Specifier, version: str) -> bool:
-    """Whether it allows only older versions."""
+    """Return whether `bound` allows only versions older than `version`."""
     return (
         _is_cap(bound) and not bound.contains(version) and Version(bound.version.removesuffix(".*")) <= Version(version)
     )

@@ -1,4 +1,4 @@
-"""Reads which packages a web project declares, wherever it does so."""
+"""Reads the packages that a web project declares in a requirements file, pyproject.toml, Pipfile or setup.py."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _FIX = "write one package on each line, such as flask>=3"
 
 
 def project_of(app: Importer, folder: Path) -> Project:
-    """The block of the app, or else the nearest folder that lists packages. Raises BadScript."""
+    """Read the app's inline script metadata, or else the nearest directory that lists packages. Raises BadScript."""
     if app.has_block:
         project = Project(folder)
         for need in declared(app.path, app.source)[0]:
@@ -37,11 +37,11 @@ def project_of(app: Importer, folder: Path) -> Project:
     projects = _find_lists(folder)
     project = next(projects, Project(folder))
     if not project.required and (outer := next((one for one in projects if one.required), None)):
-        # A file with only groups or extras does not hide the list above it.
+        # A file with only dependency groups or extras does not override the list in a parent directory.
         outer.lines = project.lines | outer.lines
         outer.places = project.places | outer.places
         project = outer
-    if project.folder != folder:  # it may list the packages of many other programs
+    if project.folder != folder:  # a parent directory may list the packages of many other programs
         project.required.clear()
     return project
 
@@ -73,7 +73,7 @@ def _read_checked(project: Project, path: Path, read: Callable[[Project, Path], 
 
 
 def _read_list(project: Project, path: Path) -> None:
-    """An app gets no conda packages from such a list, so a single `=` is a mistake here."""
+    """Read a requirements file. Unless conda exported it, a single `=` is an error, as apps get no conda packages."""
     if is_conda_export(text := project.text(path)):
         project.read_requirements(path)
     else:
@@ -95,7 +95,7 @@ def _read_pipfile(project: Project, path: Path) -> None:
 
 
 def _read_setup(project: Project, path: Path) -> None:
-    """Only a literal list counts, because the file is not run."""
+    """Read `install_requires` from setup.py. The file is not run, so only a literal list is recognized."""
     with suppress(BadScript, ValueError, TypeError):
         for node in ast.walk(parsed(path.name, project.text(path).encode())):
             if isinstance(node, ast.keyword) and node.arg == "install_requires" and isinstance(node.value, ast.List):

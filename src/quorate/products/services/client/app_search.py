@@ -20,7 +20,7 @@ from quorate.scripts.languages.python.import_paths import package_root
 
 USUAL_FILES = ("wsgi.py", "asgi.py", "application.py", "main.py", "run.py", "server.py")
 DEPTH_MAX = 2
-"""An app may lie so many folders below the one that the user names."""
+"""How many levels below the user's directory the search for an app goes."""
 CHOICES_MAX = 12
 _NO_APP_INSIDE = ("tests", "test", "docs", "examples", "migrations", "static", "templates", "build", "__pycache__")
 _FACTORIES = ("create_app", "make_app")
@@ -35,9 +35,11 @@ _FLASK_APP = re.compile(r"""(?m)^(?:export )?\s*FLASK_APP\s*=\s*(["']?)(.+?)\1\s
 
 
 class AppPlace(NamedTuple):
-    """Imports start from `base`. `expression` gives the app in the module `file`. A Django project has `settings`: the
-    name of their module, or an empty text if it is computed. With `manage.py` as its file, it has no expression.
-    `top` is the folder of a project whose modules the app imports from above `base`."""
+    """The location of an app. Imports start from `base`, and `expression` evaluates to the app in the module `file`.
+
+    For Django, `settings` is the name of the settings module, or "" if that name is computed. If `file` is `manage.py`,
+    the expression is empty. `top` is the project directory if the app imports modules from above `base`.
+    """
 
     base: Path
     file: Path
@@ -51,7 +53,7 @@ class AppPlace(NamedTuple):
 
     @property
     def root(self) -> Path:
-        """The folder that travels. The paths in the state start there, so it follows from the app's place alone."""
+        """The directory to upload. Paths in the state are relative to it, so it depends only on the app's location."""
         is_in_src = self.base.name == "src" and self.file.parent != self.base
         return self.top or (self.base.parent if is_in_src else self.base)
 
@@ -62,7 +64,7 @@ class AppPlace(NamedTuple):
 
 
 def find_app(target: str, within: Path | None = None) -> AppPlace | None:
-    """None if the target is something else, such as a site. Raises a UserError."""
+    """Return the app that `target` names, or None if it is something else, such as a site. Raises a UserError."""
     within = within or Path()
     name, _, expression = (target, "", "") if os.path.exists(within / target) else target.partition(":")
     path = within / name
@@ -99,9 +101,9 @@ def _in_folder(folder: Path) -> AppPlace | None:
         level = _list_inner_folders(level)
     pages = [*folder.glob("*.html"), *folder.glob("*/index.html"), *folder.glob("package.json")]
     for name in USUAL_FILES if all(page.parent.name in ("templates", "static") for page in pages) else ():
-        with suppress(MissingEntry, UnreadableFile):  # it is no site, so an `app` counts whatever makes it
+        with suppress(MissingEntry, UnreadableFile):  # not a static site, so accept any object named `app`
             return _in_file(folder / name, "")
-    return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None  # says what it lacks
+    return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None  # raises the reason
 
 
 def _list_inner_folders(folders: list[Path]) -> list[Path]:
@@ -109,7 +111,7 @@ def _list_inner_folders(folders: list[Path]) -> list[Path]:
 
 
 def _find_apps_below(folders: list[Path], depth: int) -> Iterator[AppPlace]:
-    """Yield the apps in deeper folders, as the one that is meant may lie below some exercises."""
+    """Yield the apps in deeper directories, since the intended app may be nested below some example apps."""
     for _ in range(depth):
         for folder in (folders := _list_inner_folders(folders)):
             with suppress(UserError):
@@ -117,7 +119,7 @@ def _find_apps_below(folders: list[Path], depth: int) -> Iterator[AppPlace]:
 
 
 def _ask_for_choice(files: list[Path], suffix: str = "") -> InvalidField:
-    """Return the refusal with the command for each app."""
+    """Return an error that lists the command for each of the apps."""
     names = list(dict.fromkeys(map(os.path.relpath, files)))
     commands = [f"`quorate serve {printable(shlex.quote(name + suffix))}`" for name in names]
     fix = f"choose one, and keep your other options: {some(commands, CHOICES_MAX)}"
@@ -125,7 +127,10 @@ def _ask_for_choice(files: list[Path], suffix: str = "") -> InvalidField:
 
 
 def _with_routes(app: AppPlace) -> AppPlace:
-    """A module in config/ may only make the object. Then the script that imports and runs it has the routes."""
+    """Return the script that imports and runs the app, if a module such as config/app.py only creates the object.
+
+    In such a project, the script defines the routes.
+    """
     if not app.top or ".run(" in _text(app.file):
         return app
     module, name = re.escape(app._replace(base=app.top).module), re.escape(app.expression)
@@ -142,11 +147,11 @@ def _may_hold_app(folder: Path) -> bool:
 
 
 def _apps_at_top(folder: Path) -> list[AppPlace]:
-    """Earlier releases took app.py, so it comes first. Then counts what the project says of itself."""
+    """Return the apps directly in `folder`. For compatibility, app.py takes priority over declared targets."""
     with suppress(MissingEntry, UnreadableFile):
         return [_in_file(folder / "app.py", "")]
     for target in _declared_targets(folder):
-        with suppress(UnreadableFile, MissingEntry):  # it may be left over from another layout
+        with suppress(UnreadableFile, MissingEntry):  # the target may be left over from an older layout
             if app := find_app(target, folder):
                 return [app]
     if _SETTINGS.search(_text(folder / "manage.py")):
@@ -188,13 +193,19 @@ def _in_file(file: Path, expression: str, base: Path | None = None) -> AppPlace:
 
 
 def _is_left_over(settings: str, base: Path) -> bool:
-    """People split or rename their settings and tell only manage.py, as `runserver` asks no more."""
+    """Return whether the settings module is missing or empty.
+
+    People who split or rename their settings often update only manage.py, since `runserver` needs no more.
+    """
     file = module_file(base, settings) if settings else None
     return bool(settings) and not (file and re.search(r"(?m)^\s*[^#\s]", _text(file)))
 
 
 def _top_of(base: Path, text: str) -> Path | None:
-    """Nothing above the working folder counts, and no single file, whose name may be that of a library."""
+    """Return the parent directory that contains the modules that `text` imports and `base` lacks.
+
+    The search stops at the working directory. It considers only dotted imports, as a plain name may be a library.
+    """
     modules = re.findall(r"(?m)^(?:from|import) (\w+\.[\w.]+)", text)
     lacking = [module for module in modules if not module_file(base, module)]
     above = (folder for folder in base.parents[:DEPTH_MAX] if folder.is_relative_to(Path.cwd()))
@@ -202,13 +213,14 @@ def _top_of(base: Path, text: str) -> Path | None:
 
 
 def settings_in(file: Path) -> str | None:
-    """Those that the file itself chooses, as `AppPlace.settings`."""
+    """Return the Django settings module that the file sets, in the format of `AppPlace.settings`."""
     settings = _SETTINGS.search(_text(file))
     return settings[1] or "" if settings else None
 
 
 def _base_of(file: Path, text: str) -> Path:
-    """Many projects have a stray __init__.py, so a file counts as part of a package only if it behaves so."""
+    """Return the import root. Stray __init__.py files are common, so the file's imports decide if it is in a
+    package."""
     for folder in file.parents[: DEPTH_MAX + 1]:
         name = re.escape(folder.name)
         is_named = re.search(rf"""(?m)^\s*(from|import) {name}\b|SETTINGS_MODULE\W+{name}\.""", text)
@@ -222,7 +234,7 @@ def _base_of(file: Path, text: str) -> Path:
 
 
 def _checked(expression: str, tree: ast.Module) -> str:
-    """As for gunicorn, it is a name, or a call with literal arguments. A factory needs no brackets."""
+    """Validate an app expression: a name or a call with literal arguments, as in gunicorn. Add `()` to a factory."""
     try:
         node = ast.parse(expression.strip(), mode="eval").body
         for argument in (*node.args, *(one.value for one in node.keywords)) if isinstance(node, ast.Call) else ():
@@ -269,7 +281,7 @@ def _app_in(file: Path, tree: ast.Module) -> str:
 
 
 def _call_of(factory: str, tree: ast.Module) -> str:
-    """With the arguments that the file itself gives it when it runs as a script. Empty if it needs others."""
+    """Return a call of the factory, with the arguments that the file itself passes, or "" if it needs others."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Call) and ast.unparse(node.func) == factory:
             with suppress(InvalidField):
@@ -287,5 +299,5 @@ def _run_on_import(statements: list[ast.stmt]) -> Iterator[ast.stmt]:
 
 
 def _text(path: Path) -> str:
-    """Empty if it cannot be read."""
+    """Return the text of the file, or "" if it cannot be read."""
     return Project(path.parent).text(path)

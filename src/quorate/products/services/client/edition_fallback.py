@@ -1,4 +1,4 @@
-"""Deploys a new app in edition 2 if edition 3 cannot be had, and was chosen only for a package that is not imported."""
+"""Retries a new app in edition 2 if edition 3 is unavailable, or fails for an app that does not strictly need it."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def attempt_with_fallback(
 
 
 def _name_native_fault(fault: BadScript, native_fault: tuple[str, str] | None) -> None:
-    """Add why edition 3 has failed to a failure of edition 2, which must not advise that edition again."""
+    """Add the cause of edition 3's failure to an error of edition 2, and drop any advice to use edition 3."""
     if native_fault is None:
         return
     cause, fix = native_fault

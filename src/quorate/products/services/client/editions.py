@@ -1,5 +1,4 @@
-"""Chooses the edition of a Python app. A service keeps its edition until its owner names another
-(docs/adr/services.md)."""
+"""Selects the edition of a Python app. A service keeps it until its owner names another (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -19,7 +18,7 @@ _FIRST_PROTOCOLS = {EDITION: 10, NATIVE_EDITION: 11}
 
 
 class NeedsNative(Exception):
-    """Edition 2 would not run the app as it is written. The text says why."""
+    """Edition 2 would not run the app as it is written. The message gives the reason."""
 
 
 class PrefersNative(NeedsNative):
@@ -27,7 +26,7 @@ class PrefersNative(NeedsNative):
 
 
 class ServicePast(NamedTuple):
-    """`edition` is None if neither of the last two versions is a Python app."""
+    """The edition that a service used so far. `edition` is None if neither of its last two versions is a Python app."""
 
     edition: int | None = None
     inherits_state: bool = False
@@ -68,7 +67,7 @@ class ServicePast(NamedTuple):
         return None if is_open else self.next_edition(asked, newest)
 
     def continued(self, release: Release) -> Release:
-        """The release, so that it finds the state. Raises InvalidField."""
+        """Return the release with `inherits_state` set so that it finds the existing state. Raises InvalidField."""
         if release.kind != "python" or self.next_edition(release.app_edition) != EDITION:
             return release
         return replace(release, inherits_state=self.inherits_state)
@@ -82,7 +81,10 @@ class ServicePast(NamedTuple):
 
 
 async def past_of(head: ServiceHead, described: Callable[[Digest], Awaitable[Release | None]]) -> ServicePast:
-    """The former version counts too, as a site may stand in for the app for a while. Raises NotServing."""
+    """Return the service's past edition. Raises NotServing.
+
+    The previous version is checked too, because a static site may temporarily replace the app.
+    """
     for digest in filter(None, (head.release, head.former)):
         if (release := await described(digest)) is None:
             raise NotServing(

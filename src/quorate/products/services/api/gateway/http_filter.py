@@ -1,4 +1,4 @@
-"""The filter of requests and replies between a visitor and an app. Neither of them is trusted."""
+"""Filters the HTTP requests and replies that pass between a visitor and an app. Neither side is trusted."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ RawHeaders: TypeAlias = list[tuple[bytes, bytes]]
 MARK_COOKIE = "quorate-seen"
 MARK_KEPT_S = 3_600
 ADDED_HEADERS = 2
-"""The gateway adds so many to a request."""
+"""The number of headers that the gateway adds to a request."""
 _HOP = (*HOP_HEADERS, "content-length")
 # In CGI, `Proxy` would become the variable HTTP_PROXY, and `Quorate_Origin` the same variable as `Quorate-Origin`.
 _NOT_FOR_APPS = re.compile(
@@ -38,7 +38,7 @@ _NOT_FOR_APPS = re.compile(
         (*_HOP, "proxy(-.*)?", "quorate-.*", "expect", "forwarded", "x-forwarded-.*", "x-real-ip", ".*[^a-z0-9-].*")
     )
 )
-# These speak for the whole server or for the domain that all services share, or give orders to a proxy in front.
+# These headers affect the whole server or the domain that all services share, or they control a reverse proxy.
 _NOT_OF_ONE_APP = ("alt-svc", "clear-site-data", "origin-agent-cluster", "x-accel-(?!buffering).*", "x-sendfile")
 _NOT_FOR_VISITORS = re.compile("|".join((*_HOP, "proxy-.*", "quorate-.*", "date", *_NOT_OF_ONE_APP)))
 _LOCAL_PAGE = re.compile(rb"https?://(127\.0\.0\.1|\[::1\]|([a-z0-9-]+\.)?localhost)(:[0-9]+)?/")
@@ -47,7 +47,7 @@ _DIGITS = re.compile(r"[0-9]{1,18}")
 
 
 def refusal_of(method: str, target: str, headers: RawHeaders) -> WebReply | None:
-    """Why no app gets this request."""
+    """Return an error reply if the request must not reach any app, or else None."""
     if any(name == b"upgrade" and b"websocket" in value.lower() for name, value in headers):
         return sentence(501, f"services do not support WebSocket: send with POST, and listen at {OWN_PATHS}stream/NAME")
     if method not in WEB_METHODS:
@@ -67,14 +67,17 @@ def refusal_of(method: str, target: str, headers: RawHeaders) -> WebReply | None
 
 
 def is_opened_from_outside(headers: RawHeaders) -> bool:
-    """Whether a page that is not of this machine has led the browser here, or shows this page in a frame."""
+    """Return whether a page from another machine has navigated the browser here, or embeds this page in a frame."""
     named = dict(headers)
     is_led = named.get(b"sec-fetch-site") == b"cross-site" and named.get(b"sec-fetch-dest") in _PAGES
     return is_led and not _LOCAL_PAGE.match(named.get(b"referer", b""))
 
 
 def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: str) -> tuple[WebRequest, str]:
-    """The request for the app, and the mark from the visitor's cookie. The app does not learn the visitor's address."""
+    """Return the request for the app, without the visitor's address, and the *mark* from the visitor's cookie.
+
+    The mark identifies the visitor's last message, so that later reads can include its effects.
+    """
     mark, kept = "", []
     for header in _passing([WebHeader(n.decode("latin-1"), v.decode("latin-1")) for n, v in raw], _NOT_FOR_APPS):
         if header.name != "cookie":
@@ -91,12 +94,12 @@ def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: s
 
 
 def message_of(request: WebRequest, nonce: bytes) -> ServiceMessage:
-    """An `Idempotency-Key` names it, or else the nonce."""
+    """Wrap the request in a message, whose name is derived from the `Idempotency-Key` header or is the nonce."""
     return ServiceMessage(idempotent_name(request) or nonce, "visitor", request, b"")
 
 
 def headers_for_visitor(served: Served, method: str, scheme: str) -> RawHeaders:
-    """The gateway alone says how long a body is, and a cookie holds only for the host that has set it."""
+    """Return the filtered reply headers. The gateway sets the body's length and restricts cookies to their host."""
     reply, headers = served.reply, []
     for header in _passing(reply.headers, _NOT_FOR_VISITORS):
         if header.name != "set-cookie":

@@ -1,7 +1,6 @@
-"""A `Backend` over the node's Unix socket, so that a public gateway is a process of its own and holds no key of the
-node.
+"""A `Backend` over the node's Unix socket, so that a public gateway can be a separate process without the node's keys.
 
-One connection carries one question. The answer is a head, and then the parts of its body. An empty part ends it.
+Each connection carries one request. The response is a head, then any further parts of the body, then an empty part.
 """
 
 from __future__ import annotations
@@ -62,7 +61,7 @@ class _FrontClaim(msgspec.Struct, frozen=True, tag=True):
 
 
 class _ServedHead(msgspec.Struct, frozen=True):
-    """The `body` is apart from its reply, because it may be larger than a reply can carry."""
+    """The first message of a response. `body` is a separate field, as it may exceed the limit of a `WebReply`."""
 
     reply: WebReply
     service: bytes
@@ -81,7 +80,7 @@ _QUESTIONS = msgspec.msgpack.Decoder(_Question)
 
 
 class RelayedBackend:
-    """The end in the public gateway. Raises NoNetwork while the node is away."""
+    """The public gateway's end of the socket. Its methods raise NoNetwork while the node is unreachable."""
 
     def __init__(self, socket_path: Path) -> None:
         self._path = socket_path
@@ -127,7 +126,7 @@ class RelayedBackend:
 
 
 async def serve_backend(listener: socket.socket, backend: NetworkBackend) -> None:
-    """The node's end. Answers until it is cancelled. Only the owner can open the socket."""
+    """Serve the node's end of the socket until cancelled. Only the node's owner can open the socket."""
     answering: set[asyncio.Task[None]] = set()
 
     def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -151,7 +150,7 @@ async def _answer(backend: NetworkBackend, reader: asyncio.StreamReader, writer:
         if served.rest is None:
             return
         async with contextlib.aclosing(served.rest) as parts:
-            # A stream has a sign of life now and then. Writing it shows when the reader is gone.
+            # An idle stream yields periodic heartbeats, so a failed write detects a disconnected reader.
             async for data in parts:
                 await write_message(writer, _ServedPart(data))
         await write_message(writer, _ServedPart(b""))
