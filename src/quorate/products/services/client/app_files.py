@@ -19,13 +19,13 @@ from quorate.scripts.excluded_files import has_secret_name, is_of_tool
 SQLITE = b"SQLite format 3\0"
 UNNAMED_BYTES_MAX = 8 * MIB
 """The size limit of a top-level file or directory of the project that the code never mentions."""
-_MARKS = ("requirements.txt", "pyproject.toml", "Pipfile", "setup.py", "manage.py", "Procfile", ".git")
+_PROJECT_MARKERS = ("requirements.txt", "pyproject.toml", "Pipfile", "setup.py", "manage.py", "Procfile", ".git")
 _FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg|png|jpg|ico)")
 _FOR_DEVELOPERS = ("tests", "test", "docs", "htmlcov", "screenshots", "uv.lock", "poetry.lock", "Pipfile.lock")
 _MAKES_TABLES = re.compile(r"(?i)create table|create_(all|tables?)\b|executescript|INSTALLED_APPS")
 _READS_DOTENV = re.compile(r"""dotenv|decouple|read_env|environ\b|getenv|\.env["']""")
 _LEFT_BY_RUNS = re.compile(r"(^|/)(flask_session/|nohup\.out$)|\.log$")
-_OF_VISITORS = re.compile(r"(?i)(^|/)(media|uploads?|instance)/|(^|/)(users|accounts)\.(json|csv)$")
+_VISITOR_DATA = re.compile(r"(?i)(^|/)(media|uploads?|instance)/|(^|/)(users|accounts)\.(json|csv)$")
 _Walk = Callable[[str], dict[str, bytes]]
 
 
@@ -42,7 +42,7 @@ def other_names(root: Path, names: list[str], code: str) -> list[str]:
     A single script may be in the user's downloads directory. Outside a project, the result is therefore limited to
     names that the code mentions and a few conventional names, such as `migrations`.
     """
-    is_project = not Path.home().is_relative_to(root) and any(os.path.lexists(root / mark) for mark in _MARKS)
+    is_project = not Path.home().is_relative_to(root) and any(os.path.lexists(root / mark) for mark in _PROJECT_MARKERS)
     usual = [name for name in names if is_project and name not in _FOR_DEVELOPERS and not name.startswith(".")]
     # A string that begins with a slash is a route, not a file.
     named = re.findall(r"""["'](?:\./|file:|sqlite[+\w]*:///(?:\./)?)?([^"'/?\n]+)(?=["'/?])""", code)
@@ -63,9 +63,9 @@ def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], 
             skipped.append(name)
             continue
         unfit = (path for path in found if has_secret_name(path) or _LEFT_BY_RUNS.search(path))
-        unasked = {path for path in unfit if not is_named(os.path.basename(path), code)}
-        skipped += sorted(unasked)
-        files |= {path: content for path, content in found.items() if path not in unasked}
+        excluded = {path for path in unfit if not is_named(os.path.basename(path), code)}
+        skipped += sorted(excluded)
+        files |= {path: content for path, content in found.items() if path not in excluded}
     if skipped:
         note(
             f"not uploading logs, sessions, large files, links or likely credentials: {some(skipped)}; pass --file to "
@@ -77,7 +77,7 @@ def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], 
 def name_local_data(paths: Iterable[str], note: Callable[[str], None]) -> None:
     """Warn about files that look like data from local runs. They are uploaded because the app's pages may need them."""
     if found := sorted(
-        path for path in paths if _OF_VISITORS.search(path) and not path.endswith(("/", ".py", ".html"))
+        path for path in paths if _VISITOR_DATA.search(path) and not path.endswith(("/", ".py", ".html"))
     ):
         note(f"uploading what looks like data from local runs, which the providers can read: {some(found)}")
 
@@ -89,12 +89,12 @@ def is_named(name: str, code: str) -> bool:
 def empty_folders(root: Path, names: Iterable[str], files: Collection[str]) -> dict[str, bytes]:
     """Return the empty directories, each with a final slash. An app may write into uploads/ without creating it."""
     filled = {str(folder) for path in files for folder in Path(path).parents}
-    found, due = {}, [root / name for name in names]
-    for folder in due:
+    found, pending = {}, [root / name for name in names]
+    for folder in pending:
         path = folder.relative_to(root).as_posix()
         is_plain = not (folder.name.startswith((".", "__")) or folder.is_symlink() or path_fault(f"app/{path}"))
         if is_plain and os.path.isdir(folder) and not is_of_tool(folder):
-            due += folder.glob("*")
+            pending += folder.glob("*")
             if path not in filled:
                 found[f"{path}/"] = b""
     return found
@@ -146,9 +146,9 @@ def database_at(path: Path) -> bytes:
                 source.backup(copy)
                 copy.execute("PRAGMA journal_mode=DELETE")
             return Path(folder, "copy").read_bytes()
-    except (sqlite3.Error, OSError) as fault:
+    except (sqlite3.Error, OSError) as error:
         raise UnreadableFile(
-            f"{path}: {fault}", field="file", fix="stop the program that writes to the database, or repair the file"
+            f"{path}: {error}", field="file", fix="stop the program that writes to the database, or repair the file"
         ) from None
 
 

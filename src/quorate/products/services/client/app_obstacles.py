@@ -31,10 +31,10 @@ def check_obstacles(code: str, environment: Sequence[str], note: Callable[[str],
     text = "\n".join((code, *environment))
     server = next((name for name, words in _SERVERS.items() if re.search(words, text)), "")
     if server and "sqlite" not in text.lower():
-        said = f"the app uses {server}, but a service cannot reach a database server"
+        message = f"the app uses {server}, but a service cannot reach a database server"
         if _DJANGO_ENGINE.search(code) and not _CHOOSES_DATABASE.search(code):
-            raise BadScript(said, field="target", fix=TO_SQLITE)
-        note(f"warning: {said}; fix: {TO_SQLITE}")
+            raise BadScript(message, field="target", fix=TO_SQLITE)
+        note(f"warning: {message}; fix: {TO_SQLITE}")
     if _WEBSOCKETS.search(code):
         note(
             "warning: the app has WebSocket routes, which a service cannot serve; its other routes work; fix: take "

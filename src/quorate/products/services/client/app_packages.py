@@ -178,14 +178,14 @@ class AppPackages:
         """Return the package files for `modules`, which the app imports but does not contain. Raises a UserError."""
         modules = sorted({*modules, *list_implied(modules, self._code, is_native=False)})
         if self._needs_pydantic_core(modules):
-            said = "FastAPI needs pydantic-core, which is machine code"
-            raise MissingPackage(said, field="dependencies", fix=_FIXES["pydantic"])
+            message = "FastAPI needs pydantic-core, which is machine code"
+            raise MissingPackage(message, field="dependencies", fix=_FIXES["pydantic"])
         self._assume_django()
         listed = self._listed(modules)
         known = {one: KNOWN[one] for one in modules if one in KNOWN and KNOWN[one] not in listed}
         names = [*listed, *known.values()]
         gathering = PackageGathering(self._app, None, [self._runtime])
-        if not names or (self._has_no_outdated_copy(names) and gathering.add_if_installed(self._wanting(names))):
+        if not names or (self._has_no_outdated_copy(names) and gathering.add_if_installed(self._make_root(names))):
             return gathering.files()
         note(ProgressNote(f"fetching {some(names)}"))
         self._take_all(listed, known)
@@ -200,8 +200,8 @@ class AppPackages:
         files = {path: content for package in self._chosen.values() for path, content in package.read().items()}
         changed = [self._chosen[name] for name in self._report(note) if name in self._chosen and self._edition > 1]
         # The app's harness shows the replaced version of a package next to any exception that the package raises.
-        told = {module: str(one).encode() for one in changed for module in one.modules if module.isidentifier()}
-        return files | {f"{HARNESS_PACKAGE}/{module}.version": text for module, text in told.items()}
+        versions = {module: str(one).encode() for one in changed for module in one.modules if module.isidentifier()}
+        return files | {f"{HARNESS_PACKAGE}/{module}.version": text for module, text in versions.items()}
 
     def require_plain_fit(self, modules: Collection[str]) -> None:
         """Raise NeedsNative if the project's files show that edition 2 would not run it as written."""
@@ -226,8 +226,8 @@ class AppPackages:
     def require_fit(self, *, lacks_import: bool) -> None:
         """Raise NeedsNative if `files` has left out a compiled package, or has replaced a version."""
         versions = {name: package.version for name, package in self._chosen.items()}
-        for name, fault in self.refused.items():
-            if isinstance(fault, CompiledPackage) and not _DRIVERS.fullmatch(name):
+        for name, error in self.refused.items():
+            if isinstance(error, CompiledPackage) and not _DRIVERS.fullmatch(name):
                 kind = NeedsNative if lacks_import or self._list_changed(versions) else PrefersNative
                 raise kind(f"{name} needs compiled code")
         self._require_versions(versions)
@@ -237,35 +237,35 @@ class AppPackages:
             raise NeedsNative(f"edition 2 would replace the project's version of {some(changed, len(changed))}")
 
     def _list_changed(self, versions: Mapping[str, str]) -> list[str]:
-        return [name for name in versions if not all(allows(need, versions[name]) for need in self._stated(name))]
+        return [name for name in versions if not all(allows(need, versions[name]) for need in self._declared(name))]
 
     def _needs_pydantic_core(self, modules: Collection[str]) -> bool:
         return "fastapi" in modules and not self._is_older("pydantic", "2") and not self._is_older("fastapi", "0.100")
 
     def fault_of(self, module: str) -> MissingPackage | None:
         """Return the error that excluded the package of this module, if there is one."""
-        for name, fault in self.refused.items():
+        for name, error in self.refused.items():
             if not may_bring(name, module):
                 continue
-            if not isinstance(fault, CompiledPackage):
-                return fault
-            fixes = (fix for names, fix in _FIXES.items() if re.search(names, " ".join(fault.packages)))
-            return MissingPackage(fault.message, fix=next(fixes))
+            if not isinstance(error, CompiledPackage):
+                return error
+            fixes = (fix for names, fix in _FIXES.items() if re.search(names, " ".join(error.packages)))
+            return MissingPackage(error.message, fix=next(fixes))
         return None
 
     def _excess(self) -> TooLarge | None:
         try:
             require_room(self._chosen)
-        except TooLarge as fault:
-            limit = str(fault.limit).removesuffix(" in a job")
-            return TooLarge(fault.message, field="dependencies", limit=limit, fix="use a smaller package")
+        except TooLarge as error:
+            limit = str(error.limit).removesuffix(" in a job")
+            return TooLarge(error.message, field="dependencies", limit=limit, fix="use a smaller package")
         return None
 
     def _assume_django(self) -> None:
         """Assume the newest Django version named in the settings and migrations, unless the project has its own."""
         writers = re.findall(r"(?:startproject' using|Generated by) Django (\d+\.\d+)", self._code)
-        if writers and not any(need.specifier for need in self._stated("django")):
-            copy = self._copy("django")
+        if writers and not any(need.specifier for need in self._declared("django")):
+            copy = self._installed("django")
             if not copy or copy.origin.startswith(sys.prefix):
                 self._project.constraints["django"] = [f"django=={max(writers, key=Version)}.*"]
 
@@ -303,13 +303,13 @@ class AppPackages:
 
     def _take(self, name: str) -> None:
         """Add a package. On a conflict, relax the upper bounds involved one by one; if that fails, omit the package."""
-        before, supply = set(self._loosened), Supply(self._index, bounds=self._bounds, installed=self._copy)
+        before, supply = set(self._loosened), Supply(self._index, bounds=self._bounds, installed=self._installed)
         while True:
             try:
-                self._chosen = resolved(self._wanting([*self._taken, name]), self._runtime, supply)
-            except MissingPackage as fault:
-                self.refused.setdefault(name, fault)
-                if not (capped := self._caps_behind(fault)):
+                self._chosen = resolved(self._make_root([*self._taken, name]), self._runtime, supply)
+            except MissingPackage as error:
+                self.refused.setdefault(name, error)
+                if not (capped := self._find_capped(error)):
                     self._loosened = before
                     return
                 self._loosened.add(min(capped, key=lambda one: one in OLDEST))
@@ -318,29 +318,29 @@ class AppPackages:
                 self._taken.append(name)
                 return
 
-    def _caps_behind(self, fault: MissingPackage) -> list[str]:
+    def _find_capped(self, error: MissingPackage) -> list[str]:
         """Return the packages whose upper version bound may have caused the error.
 
         For compiled code, only that package counts: a newer version of it may have a pure wheel, but newer versions of
         its dependents will still need it.
         """
-        if not isinstance(fault, UnfitPackage):
+        if not isinstance(error, UnfitPackage):
             return []
-        involved = fault.packages[:1] if isinstance(fault, CompiledPackage) else fault.packages
+        involved = error.packages[:1] if isinstance(error, CompiledPackage) else error.packages
         named = [one for one in involved if one not in self._runtime.packages and one not in self._loosened]
         return [one for one in named if any(_is_cap(bound) for need in self._bounds(one) for bound in need.specifier)]
 
-    def _wanting(self, names: list[str]) -> Package:
+    def _make_root(self, names: list[str]) -> Package:
         needs = (need for name in names for need in self._bounds(name) or [Requirement(name)])
         return Package("the app", needs=tuple(needs))
 
-    def _stated(self, name: str) -> list[Requirement]:
+    def _declared(self, name: str) -> list[Requirement]:
         needs = [need for need in self._project.bounds(name) if applies(need, self._runtime)]
         # Under conda, `pip freeze` lists the directories in which the packages were built. Ignore those URLs.
         return [Requirement(name) if re.fullmatch(r"file:///.*/work(/.*)?", one.url or "") else one for one in needs]
 
     def _bounds(self, name: str) -> list[Requirement]:
-        needs = self._stated(name)
+        needs = self._declared(name)
         bounds = [bound for need in needs for bound in need.specifier]
         extras = ",".join(sorted({extra for need in needs for extra in need.extras} - {"standard"}))
         if any(need.url for need in needs):
@@ -364,20 +364,20 @@ class AppPackages:
 
     def _assumes_old_flask(self) -> bool:
         """Return whether the project specifies no Flask versions, and makes calls that the newest ones reject."""
-        is_free = not any(need.specifier for name in _OLD_FLASK for need in self._stated(name))
+        is_free = not any(need.specifier for name in _OLD_FLASK for need in self._declared(name))
         return is_free and self._edition > 1 and bool(_OLD_FLASK_CALLS.search(self._code))
 
     def _is_older(self, name: str, version: str) -> bool:
-        return any(_is_below(bound, version) for need in self._stated(name) for bound in need.specifier)
+        return any(_is_below(bound, version) for need in self._declared(name) for bound in need.specifier)
 
-    def _copy(self, name: str) -> Package | None:
+    def _installed(self, name: str) -> Package | None:
         with suppress(MissingPackage):
             return next(filter(None, (installed(name, each) for each in self._app.environments())), None)
         return None
 
     def _has_no_outdated_copy(self, names: list[str]) -> bool:
         oldest = OLDEST | {"django": "4.2"}
-        copies = filter(None, map(self._copy, oldest.keys() & names))
+        copies = filter(None, map(self._installed, oldest.keys() & names))
         return all(allows(Requirement(f"{one.name}>={oldest[one.name]}"), one.version) for one in copies)
 
     def _report(self, note: Callable[[str], None]) -> list[str]:

@@ -68,8 +68,8 @@ def _read_checked(project: Project, path: Path, read: Callable[[Project, Path], 
         read(project, path)
         for line in (line for lines in project.lines.values() for line in lines):
             Requirement(line)
-    except InvalidRequirement as fault:
-        raise BadScript(str(fault).partition("\n")[0], field=str(path), fix=_FIX) from None
+    except InvalidRequirement as error:
+        raise BadScript(str(error).partition("\n")[0], field=str(path), fix=_FIX) from None
 
 
 def _read_list(project: Project, path: Path) -> None:
@@ -82,16 +82,16 @@ def _read_list(project: Project, path: Path) -> None:
 
 def _read_pipfile(project: Project, path: Path) -> None:
     try:
-        for name, wish in tomllib.loads(project.text(path)).get("packages", {}).items():
-            table = {"version": wish} if isinstance(wish, str) else wish
+        for name, spec in tomllib.loads(project.text(path)).get("packages", {}).items():
+            table = {"version": spec} if isinstance(spec, str) else spec
             address = table.get("git") or table.get("path") or table.get("file")
             bounds = f" @ {address}" if address else table.get("version", "").removeprefix("*")
             _add(project, f"{name}[{','.join(table.get('extras', ()))}]{bounds}")
         if os.path.isfile(path := path.with_suffix(".lock")):
             for name, locked in json.loads(project.text(path) or "{}").get("default", {}).items():
                 project.constraints[normalised(name)] = [name + locked.get("version", "")]
-    except (ValueError, TypeError, AttributeError, RecursionError) as fault:
-        project.faults.append((path, str(fault).partition("\n")[0]))
+    except (ValueError, TypeError, AttributeError, RecursionError) as error:
+        project.faults.append((path, str(error).partition("\n")[0]))
 
 
 def _read_setup(project: Project, path: Path) -> None:

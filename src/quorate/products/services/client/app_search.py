@@ -25,7 +25,7 @@ CHOICES_MAX = 12
 _NO_APP_INSIDE = ("tests", "test", "docs", "examples", "migrations", "static", "templates", "build", "__pycache__")
 _FACTORIES = ("create_app", "make_app")
 _MAKERS = ("Flask", "Bottle", "Quart", "Starlette", "FastAPI", "falcon.App", *_FACTORIES)
-_OF_THE_WEB = re.compile(r"(?i)flask|bottle|quart|starlette|fastapi|falcon|[wa]sgi|start_response|_app\b|import.* app")
+_WEB_WORDS = re.compile(r"(?i)flask|bottle|quart|starlette|fastapi|falcon|[wa]sgi|start_response|_app\b|import.* app")
 _DOTTED = re.compile(r"[\w-]+(\.\w+)*")
 _SETTINGS = re.compile(r"""(?m)^[^#\n]*DJANGO_SETTINGS_MODULE["'][\s,\]=]*(?:["']([\w.]+)["'])?""")
 _PROCFILE = re.compile(
@@ -95,7 +95,7 @@ def _in_folder(folder: Path) -> AppPlace | None:
     for depth in range(1 if os.path.isfile(folder / "index.html") else DEPTH_MAX + 1):
         found = list(dict.fromkeys(app for one in level for app in _apps_at_top(one)))
         if found[1:]:
-            raise _ask_for_choice([app.file for app in (*found, *_find_apps_below(level, DEPTH_MAX - depth))])
+            raise _ambiguity_error([app.file for app in (*found, *_find_apps_below(level, DEPTH_MAX - depth))])
         if found:
             return _with_routes(found[0])
         level = _list_inner_folders(level)
@@ -118,7 +118,7 @@ def _find_apps_below(folders: list[Path], depth: int) -> Iterator[AppPlace]:
                 yield from _apps_at_top(folder)
 
 
-def _ask_for_choice(files: list[Path], suffix: str = "") -> InvalidField:
+def _ambiguity_error(files: list[Path], suffix: str = "") -> InvalidField:
     """Return an error that lists the command for each of the apps."""
     names = list(dict.fromkeys(map(os.path.relpath, files)))
     commands = [f"`quorate serve {printable(shlex.quote(name + suffix))}`" for name in names]
@@ -138,7 +138,7 @@ def _with_routes(app: AppPlace) -> AppPlace:
     files = (file for depth in range(DEPTH_MAX + 1) for file in sorted(app.top.glob("[!.]*/" * depth + "*.py")))
     scripts = [file for file in files if _may_hold_app(file.parent) and runs.search(_text(file))]
     if scripts[1:]:
-        raise _ask_for_choice(scripts, f":{app.expression}")
+        raise _ambiguity_error(scripts, f":{app.expression}")
     return _in_file(scripts[0], app.expression) if scripts else app
 
 
@@ -157,7 +157,7 @@ def _apps_at_top(folder: Path) -> list[AppPlace]:
     if _SETTINGS.search(_text(folder / "manage.py")):
         return [_in_file(folder / "manage.py", "")]
     for name in (*USUAL_FILES, "__init__.py"):
-        if _OF_THE_WEB.search(_text(folder / name)):
+        if _WEB_WORDS.search(_text(folder / name)):
             with suppress(MissingEntry, UnreadableFile):
                 return [_in_file(folder / name, "")]
     found = []
@@ -184,15 +184,15 @@ def _in_file(file: Path, expression: str, base: Path | None = None) -> AppPlace:
         package = file.parent / (settings[1] or "").partition(".")[0]
         for server in filter(os.path.isfile, (package / "wsgi.py", *sorted(file.parent.glob("*/wsgi.py")))):
             found = _in_file(server, "", file.parent)
-            has_own = found.settings is not None and not _is_left_over(found.settings, file.parent)
+            has_own = found.settings is not None and not _is_stale(found.settings, file.parent)
             return found if has_own else found._replace(settings=settings[1] or "")
         return AppPlace(file.parent, file, "", settings[1] or "")
-    expression = _checked(expression, tree) if expression else _app_in(file, tree)
-    place = AppPlace(base or _base_of(file, text), file, expression, settings_in(file))
-    return place._replace(top=_top_of(place.base, text))
+    expression = _parse_expression(expression, tree) if expression else _app_in(file, tree)
+    place = AppPlace(base or _find_base(file, text), file, expression, settings_in(file))
+    return place._replace(top=_find_top(place.base, text))
 
 
-def _is_left_over(settings: str, base: Path) -> bool:
+def _is_stale(settings: str, base: Path) -> bool:
     """Return whether the settings module is missing or empty.
 
     People who split or rename their settings often update only manage.py, since `runserver` needs no more.
@@ -201,7 +201,7 @@ def _is_left_over(settings: str, base: Path) -> bool:
     return bool(settings) and not (file and re.search(r"(?m)^\s*[^#\s]", _text(file)))
 
 
-def _top_of(base: Path, text: str) -> Path | None:
+def _find_top(base: Path, text: str) -> Path | None:
     """Return the parent directory that contains the modules that `text` imports and `base` lacks.
 
     The search stops at the working directory. It considers only dotted imports, as a plain name may be a library.
@@ -218,7 +218,7 @@ def settings_in(file: Path) -> str | None:
     return settings[1] or "" if settings else None
 
 
-def _base_of(file: Path, text: str) -> Path:
+def _find_base(file: Path, text: str) -> Path:
     """Return the import root. Stray __init__.py files are common, so the file's imports decide if it is in a
     package."""
     for folder in file.parents[: DEPTH_MAX + 1]:
@@ -233,7 +233,7 @@ def _base_of(file: Path, text: str) -> Path:
     return file.parent
 
 
-def _checked(expression: str, tree: ast.Module) -> str:
+def _parse_expression(expression: str, tree: ast.Module) -> str:
     """Validate an app expression: a name or a call with literal arguments, as in gunicorn. Add `()` to a factory."""
     try:
         node = ast.parse(expression.strip(), mode="eval").body
@@ -269,7 +269,7 @@ def _app_in(file: Path, tree: ast.Module) -> str:
         elif isinstance(node, ast.ImportFrom):
             bound.update(alias.asname or alias.name for alias in node.names)
     found = [name for name in ("application", "app") if name in bound] + made[: len(made) == 1]
-    for name in (*found, *(_call_of(factory, tree) for factory in _FACTORIES if factory in bound)):
+    for name in (*found, *(_find_call(factory, tree) for factory in _FACTORIES if factory in bound)):
         if name:
             return name
     shown = os.path.relpath(file)
@@ -280,12 +280,12 @@ def _app_in(file: Path, tree: ast.Module) -> str:
     )
 
 
-def _call_of(factory: str, tree: ast.Module) -> str:
+def _find_call(factory: str, tree: ast.Module) -> str:
     """Return a call of the factory, with the arguments that the file itself passes, or "" if it needs others."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Call) and ast.unparse(node.func) == factory:
             with suppress(InvalidField):
-                return _checked(ast.unparse(node), tree)
+                return _parse_expression(ast.unparse(node), tree)
     own = (one.args for one in tree.body if isinstance(one, ast.FunctionDef) and one.name == factory)
     return "" if any(len(one.args) > len(one.defaults) for one in own) else f"{factory}()"
 

@@ -25,36 +25,36 @@ async def attempt_with_fallback(
     """Return the result of `attempt`. If neither edition runs the app, raise the error of edition 3."""
     try:
         return await attempt(app)
-    except (BadScript, CannotRunHere, CohortTooLarge, InvalidField) as fault:
+    except (BadScript, CannotRunHere, CohortTooLarge, InvalidField) as error:
         dotenv = getattr(app, "omitted_dotenv", "")
-        if isinstance(fault, BrokenApp):  # a correct app may only lack its settings, or need another Python
+        if isinstance(error, BrokenApp):  # a correct app may only lack its settings, or need another Python
             settings = dotenv and f"if the app needs the values in {printable(dotenv)}, pass them with --env or --file"
-            fault.fix = Fix.join("; or ", (settings, getattr(app, "python_advice", ""), fault.advice))
-        if isinstance(fault, BadScript):
-            _name_native_fault(fault, getattr(app, "native_fault", None))
+            error.fix = Fix.join("; or ", (settings, getattr(app, "python_advice", ""), error.advice))
+        if isinstance(error, BadScript):
+            _add_native_failure(error, getattr(app, "native_fault", None))
         choice = getattr(app, "choice", None)
-        is_about_edition = not isinstance(fault, InvalidField) or fault.field == "edition"
+        is_about_edition = not isinstance(error, InvalidField) or error.field == "edition"
         if not (may_fall_back and is_about_edition and app.release.is_native and choice):
             raise
-        if isinstance(fault, BadScript) and not choice.is_optional:
+        if isinstance(error, BadScript) and not choice.is_optional:
             raise
-        hides_traceback = isinstance(fault, BadScript) and not isinstance(fault.__cause__, LogShown)
+        hides_traceback = isinstance(error, BadScript) and not isinstance(error.__cause__, LogShown)
         line = "checking whether edition 2 can run the app instead, which can take minutes"
-        if dotenv and isinstance(fault, BadScript):
+        if dotenv and isinstance(error, BadScript):
             line += f"; if the app only lacks the values in {printable(dotenv)}, stop and pass --env or --file"
         note(ProgressNote(line))
-        other = pack_in_webassembly(choice, fault, note, hides_traceback=hides_traceback)
+        other = pack_in_webassembly(choice, error, note, hides_traceback=hides_traceback)
         try:
             return await attempt(other)
         except (BadScript, CannotRunHere):
-            raise fault from None
+            raise error from None
 
 
-def _name_native_fault(fault: BadScript, native_fault: tuple[str, str] | None) -> None:
+def _add_native_failure(error: BadScript, native_fault: tuple[str, str] | None) -> None:
     """Add the cause of edition 3's failure to an error of edition 2, and drop any advice to use edition 3."""
     if native_fault is None:
         return
     cause, fix = native_fault
-    fault.message = f"edition 3 failed: {cause}; edition 2 failed too: {fault.message}"
-    fixes = (fix and f"for edition 3, {fix}", "" if isinstance(fault, NeedsRealLibraries) else fault.advice)
-    fault.fix = Fix.join("; or ", fixes)
+    error.message = f"edition 3 failed: {cause}; edition 2 failed too: {error.message}"
+    fixes = (fix and f"for edition 3, {fix}", "" if isinstance(error, NeedsRealLibraries) else error.advice)
+    error.fix = Fix.join("; or ", fixes)

@@ -31,35 +31,37 @@ class ServicePast(NamedTuple):
     edition: int | None = None
     inherits_state: bool = False
 
-    def next_edition(self, asked: int | None, newest: int = NATIVE_EDITION) -> int:
+    def next_edition(self, requested: int | None, newest: int = NATIVE_EDITION) -> int:
         """Return the edition of the next version, unless a new app needs the native one. Raises InvalidField."""
-        if asked is None:
+        if requested is None:
             return self.edition or min(newest, EDITION)
-        if not 1 <= asked <= NATIVE_EDITION:
+        if not 1 <= requested <= NATIVE_EDITION:
             raise InvalidField(
-                f"there is no edition {asked} of the environment in which Python web apps run",
+                f"there is no edition {requested} of the environment in which Python web apps run",
                 field="edition",
                 limit=f"1 to {NATIVE_EDITION}",
                 fix="omit --edition",
             )
-        if asked > newest:
+        if requested > newest:
             raise InvalidField(
-                f"edition {asked} needs protocol {_FIRST_PROTOCOLS[asked]}, and the network uses an older one",
+                f"edition {requested} needs protocol {_FIRST_PROTOCOLS[requested]}, and the network uses an older one",
                 field="edition",
                 fix="update the machines, then run quorate network upgrade",
             )
-        if asked < (self.edition or 1):
-            said = f"the service uses edition {self.edition}, and edition {asked} would not find all its files"
+        if requested < (self.edition or 1):
+            message = f"the service uses edition {self.edition}, and edition {requested} would not find all its files"
             raise InvalidField(
-                said,
+                message,
                 field="edition",
                 fix="choose another --name, or undo the change of edition with quorate service rollback",
             )
-        if asked == NATIVE_EDITION and self.edition and self.inherits_state:
-            said = f"the state of this service may have the layout of edition 1, which edition {asked} cannot read"
+        if requested == NATIVE_EDITION and self.edition and self.inherits_state:
+            message = (
+                f"the state of this service may have the layout of edition 1, which edition {requested} cannot read"
+            )
             fix = "save its files with quorate service replay --out, and serve them with the app under another --name"
-            raise InvalidField(said, field="edition", fix=fix)
-        return asked
+            raise InvalidField(message, field="edition", fix=fix)
+        return requested
 
     def fixed_edition(self, asked: int | None, newest: int = NATIVE_EDITION) -> int | None:
         """Return the edition of the next version, or None if the app's needs decide. Raises InvalidField."""
@@ -72,9 +74,9 @@ class ServicePast(NamedTuple):
             return release
         return replace(release, inherits_state=self.inherits_state)
 
-    def tell(self, asked: int | None, note: Callable[[str], None], newest: int = EDITION) -> None:
+    def tell(self, requested: int | None, note: Callable[[str], None], newest: int = EDITION) -> None:
         newest = min(newest, EDITION)  # the native edition is no upgrade for an app that does not need it
-        if asked is None and self.edition and self.edition < newest:
+        if requested is None and self.edition and self.edition < newest:
             note(
                 f"the service stays on edition {self.edition}; pass --edition {newest} to upgrade it and keep its data"
             )
@@ -98,6 +100,6 @@ async def past_of(head: ServiceHead, described: Callable[[Digest], Awaitable[Rel
     return ServicePast(None, bool(head.state_bytes))
 
 
-def require_python(asked: int | None, *, is_python: bool) -> None:
-    if asked is not None and not is_python:
+def require_python(requested: int | None, *, is_python: bool) -> None:
+    if requested is not None and not is_python:
         raise InvalidField("--edition applies only to a Python app", field="edition", fix="omit --edition")

@@ -79,7 +79,7 @@ def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: s
     The mark identifies the visitor's last message, so that later reads can include its effects.
     """
     mark, kept = "", []
-    for header in _passing([WebHeader(n.decode("latin-1"), v.decode("latin-1")) for n, v in raw], _NOT_FOR_APPS):
+    for header in _filter_headers([WebHeader(n.decode("latin-1"), v.decode("latin-1")) for n, v in raw], _NOT_FOR_APPS):
         if header.name != "cookie":
             kept.append(header)
             continue
@@ -101,7 +101,7 @@ def message_of(request: WebRequest, nonce: bytes) -> ServiceMessage:
 def headers_for_visitor(served: Served, method: str, scheme: str) -> RawHeaders:
     """Return the filtered reply headers. The gateway sets the body's length and restricts cookies to their host."""
     reply, headers = served.reply, []
-    for header in _passing(reply.headers, _NOT_FOR_VISITORS):
+    for header in _filter_headers(reply.headers, _NOT_FOR_VISITORS):
         if header.name != "set-cookie":
             headers.append((header.name, header.value))
         elif not _is_mark(header.value):
@@ -139,10 +139,10 @@ def _is_mark(cookie: str) -> bool:
     return cookie.partition("=")[0].strip() == MARK_COOKIE
 
 
-def _passing(headers: Sequence[WebHeader], barred: re.Pattern[str]) -> Iterable[WebHeader]:
+def _filter_headers(headers: Sequence[WebHeader], blocked: re.Pattern[str]) -> Iterable[WebHeader]:
     hops = {name.strip().lower() for one in headers if one.name == "connection" for name in one.value.split(",")}
     for header in headers:
         clean = WebHeader(header.name.lower(), header.value.strip(" \t"))
         is_hop = clean.name in hops and clean.name != "host"
-        if is_plain_header(clean) and not barred.fullmatch(clean.name) and not is_hop:
+        if is_plain_header(clean) and not blocked.fullmatch(clean.name) and not is_hop:
             yield clean

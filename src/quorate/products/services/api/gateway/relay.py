@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from quorate.products.services.node.proxy.backend import NetworkBackend
 
 BACKLOG = 4_096
-_GONE = (OSError, asyncio.IncompleteReadError)
+_DISCONNECTED = (OSError, asyncio.IncompleteReadError)
 
 
 class _FrontRead(msgspec.Struct, frozen=True, tag=True):
@@ -75,8 +75,8 @@ class _ServedPart(msgspec.Struct, frozen=True):
     data: bytes
 
 
-_Question: TypeAlias = _FrontRead | _FrontSend | _FrontLimit | _FrontUpload | _FrontListen | _FrontClaim
-_QUESTIONS = msgspec.msgpack.Decoder(_Question)
+_Request: TypeAlias = _FrontRead | _FrontSend | _FrontLimit | _FrontUpload | _FrontListen | _FrontClaim
+_REQUEST_DECODER = msgspec.msgpack.Decoder(_Request)
 
 
 class RelayedBackend:
@@ -103,23 +103,23 @@ class RelayedBackend:
     async def claims(self, name: str, domain: str) -> bool:
         return (await self._ask(_FrontClaim(name, domain))).reply.status == 200
 
-    async def _ask(self, question: msgspec.Struct) -> Served:
-        parts = self._parts(question)
+    async def _ask(self, request: msgspec.Struct) -> Served:
+        parts = self._parts(request)
         head = msgspec.msgpack.decode(await anext(parts), type=_ServedHead)
         if not head.has_rest:
             await parts.aclose()
         reply = replace(head.reply, body=head.body)
         return Served(reply, head.service, head.number, parts if head.has_rest else None, head.limit_bytes)
 
-    async def _parts(self, question: msgspec.Struct) -> AsyncGenerator[bytes, None]:
+    async def _parts(self, request: msgspec.Struct) -> AsyncGenerator[bytes, None]:
         try:
             reader, writer = await asyncio.open_unix_connection(self._path)
             with contextlib.closing(writer):
-                await write_message(writer, question)
+                await write_message(writer, request)
                 yield await read_message(reader)
                 while data := msgspec.msgpack.decode(await read_message(reader), type=_ServedPart).data:
                     yield data
-        except _GONE:
+        except _DISCONNECTED:
             raise NoNetwork(
                 "the node behind this gateway does not respond; the request may still take effect"
             ) from None
@@ -143,8 +143,8 @@ async def serve_backend(listener: socket.socket, backend: NetworkBackend) -> Non
 
 
 async def _answer(backend: NetworkBackend, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with contextlib.closing(writer), contextlib.suppress(*_GONE, QuorateError, msgspec.MsgspecError):
-        served = await _served(backend, _QUESTIONS.decode(await read_message(reader)))
+    with contextlib.closing(writer), contextlib.suppress(*_DISCONNECTED, QuorateError, msgspec.MsgspecError):
+        served = await _dispatch(backend, _REQUEST_DECODER.decode(await read_message(reader)))
         facts = served.service, served.number, served.rest is not None, served.reply.body, served.limit_bytes
         await write_message(writer, _ServedHead(replace(served.reply, body=b""), *facts))
         if served.rest is None:
@@ -156,17 +156,17 @@ async def _answer(backend: NetworkBackend, reader: asyncio.StreamReader, writer:
         await write_message(writer, _ServedPart(b""))
 
 
-async def _served(backend: NetworkBackend, asked: _Question) -> Served:
-    match asked:
+async def _dispatch(backend: NetworkBackend, request: _Request) -> Served:
+    match request:
         case _FrontRead():
-            return await backend.read(asked.name, asked.request, asked.mark)
+            return await backend.read(request.name, request.request, request.mark)
         case _FrontSend():
-            return await backend.send(asked.name, asked.message)
+            return await backend.send(request.name, request.message)
         case _FrontLimit():
-            return await backend.find_body_limit(asked.name)
+            return await backend.find_body_limit(request.name)
         case _FrontUpload():
-            return await backend.upload(asked.name, asked.message, asked.body)
+            return await backend.upload(request.name, request.message, request.body)
         case _FrontListen():
-            return await backend.listen(asked.name, asked.stream, asked.after)
+            return await backend.listen(request.name, request.stream, request.after)
         case _FrontClaim():
-            return Served(sentence(200 if await backend.claims(asked.name, asked.domain) else 421, ""))
+            return Served(sentence(200 if await backend.claims(request.name, request.domain) else 421, ""))
