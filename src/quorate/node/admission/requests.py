@@ -1,4 +1,4 @@
-"""Signs and checks requests to the admission endpoint, and carries its errors to the caller."""
+"""Signs and verifies requests to a governor's admission endpoint (`Desk` in type names), and encodes its errors."""
 
 from __future__ import annotations
 
@@ -43,15 +43,16 @@ _TOLD: tuple[type[errors.QuorateError], ...] = (
     errors.NoNetwork,
     errors.LedgerHalted,
 )
-"""The errors whose text a stranger may read. Others may name paths of the governor's machine."""
+"""The errors whose text may be sent to a non-member. Other errors may contain paths on the governor's machine."""
 NEWCOMER_SKEW_MS_MAX = 60_000
-"""Well below what members allow each other: two newcomers may err in opposite directions, and clocks drift."""
+"""Well below the clock skew allowed between members: two newcomers may be off in opposite directions, and clocks
+drift."""
 ASK_FOR_ONE = "ask a governor for a new invitation: quorate network invite"
 
 
 class Newcomer(NamedTuple):
-    """A machine that wants to join, with the keys that it has made. A node that buys has a `user`, who signs jobs.
-    `check_terms` raises if the network does not suit it. Nothing is spent by then."""
+    """A machine that wants to join, with the keys that it has generated. A requester also has a `user`, who signs jobs.
+    `check_terms` raises if the network's terms are unacceptable, and runs before the invitation is used up."""
 
     name: str
     role: MemberRole
@@ -61,7 +62,7 @@ class Newcomer(NamedTuple):
     check_terms: Callable[[DeskTerms], None] | None = None
 
     def question(self, network: Digest, secret: bytes, solution: int, now_ms: Millis) -> bytes:
-        """Its signed request to join."""
+        """Return the encoded and signed request to join."""
         request = JoinRequest(
             network=network,
             name=self.name,
@@ -78,7 +79,7 @@ class Newcomer(NamedTuple):
 
 def signed_request(request: AdmissionQuestion, signers: Sequence[Identity]) -> bytes:
     signatures = tuple(signer.sign(type_tag(request), request.network, value_digest(request)) for signer in signers)
-    # The form has not changed since. A newcomer learns from the admission endpoint's terms which protocol is in force.
+    # The format is unchanged since the oldest version. A newcomer reads the current protocol from `DeskTerms`.
     return encode(DeskRequest(version=OLDEST, body=encode(request), signatures=signatures))
 
 
@@ -109,7 +110,7 @@ def read_request(question: bytes) -> tuple[AdmissionQuestion, tuple[bytes, ...]]
 
 
 def check_signed(request: AdmissionQuestion, signers: Sequence[KeyBundle], signatures: Sequence[bytes]) -> None:
-    """Raises BadSignature unless each of `signers` has signed the whole request, and so its TLS key."""
+    """Raise BadSignature unless each of `signers` has signed the whole request, including any TLS key in it."""
     if len(signatures) != len(signers):
         raise errors.BadSignature(
             f"the request to the network's admission endpoint has the wrong number of signatures ({len(signatures)})",
@@ -134,7 +135,7 @@ def refusal_of(fault: Exception) -> DeskRefusal:
 
 
 def read_answer(data: bytes, kind: type[V]) -> V:
-    """The answer of the admission endpoint. Raises its error, if it is a refusal."""
+    """Decode a response of the admission endpoint as `kind`. If the response is a refusal, raise its error."""
     if len(data) > DeskRefusal.size_max or type_tag_in(data) != type_tag(DeskRefusal):
         return decode(data, kind)
     told = decode(data, DeskRefusal)
@@ -143,12 +144,13 @@ def read_answer(data: bytes, kind: type[V]) -> V:
 
 
 def _plain(text: str, length_max: int | None = None) -> str:
-    """Without characters that give orders to a terminal."""
+    """Truncate `text`, and replace all but printable ASCII with "?" so that it cannot control a terminal."""
     return "".join(message if " " <= message <= "~" else "?" for message in text[:length_max])
 
 
 def check_clock(asker_ms: int, authority_ms: int, skew_ms_max: int) -> None:
-    """Both sides make this check and the next, so that a newcomer learns of a mistake before it sends its secret."""
+    """Raise ClockSkew if the two clocks differ by more than `skew_ms_max`. Both sides call this function and
+    `check_uninvited`, so that a newcomer detects a problem before it sends its secret."""
     if abs(asker_ms - authority_ms) > skew_ms_max:
         side = "ahead of" if asker_ms > authority_ms else "behind"
         raise ClockSkew(

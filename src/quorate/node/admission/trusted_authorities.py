@@ -1,8 +1,9 @@
-"""Keeps the authorities that TLS trusts equal to those of the present governors (docs/adr/networks.md).
+"""Keeps the certificate authorities that TLS trusts in sync with the current governors (docs/adr/networks.md).
 
-A node that has missed a change may get no link on which to hear of it. So while it is cut off, it asks the desks of the
-governors that it knows, and trusts what they name until the ledger speaks. That gives them little power: each can
-certify anybody, and a certificate only opens a link.
+A node that missed a change of authorities may be unable to connect to any peer that could report it. So a disconnected
+node queries the admission endpoints ("desks") of the governors that it knows, and trusts the authorities that they list
+until it can read the ledger. The risk is small: each governor can already certify anybody, and a certificate only
+permits a connection.
 """
 
 from __future__ import annotations
@@ -29,15 +30,17 @@ log = logging.getLogger("quorate.node")
 
 FOLLOW_S = 1
 GRACE_MS = 60_000
-"""A former authority counts this long, so that all who run can hear of the change and renew."""
+"""How long a former authority stays trusted, so that all running nodes can see the change and renew their
+certificates."""
 ASK_S_MIN, ASK_S_MAX = 4, 60
 CAUGHT_UP_S = 30
-"""A ledger that answers, and tells no change for so long, has told all."""
+"""If the ledger responds and reports no membership change for this long, the node assumes that it has caught up."""
 _FORMER_MAX = 2 * GOVERNORS_MAX
 
 
 class TrustFiles(NamedTuple):
-    """What a process has on its disk. `authority_pem` and `address` are of the desk in its settings."""
+    """The trust data that a process has stored, and the functions that store it. `authority_pem` and `address` belong
+    to the admission endpoint in its configuration. `desks` is the saved list of governors."""
 
     authority_pem: bytes
     address: str
@@ -48,8 +51,9 @@ class TrustFiles(NamedTuple):
 
 
 class TrustedAuthorities:
-    """`issuers` may renew this node's certificate. `own_issuer` stays among the `roots` until one of them has: if no
-    new desk works, the network must go on, or nobody could mend that."""
+    """Tracks the trusted root certificates (`roots`) and the governors that may renew this node's certificate
+    (`issuers`). The issuer of the current certificate, `own_issuer`, stays trusted until a renewal succeeds. Otherwise
+    a broken new admission endpoint would stop the network, and nobody could repair it."""
 
     def __init__(self, node: Node, files: TrustFiles, call: CallDesk) -> None:
         self._node, self._files, self.call = node, files, call
@@ -64,15 +68,16 @@ class TrustedAuthorities:
         self.issuers: tuple[Governor, ...] = ()
         self.changed = asyncio.Event()
         if files.desks:
-            node.ports.transport.require_seals()  # before it has heard of the upgrade again
+            node.ports.transport.require_seals()  # a saved list shows that the network was upgraded
 
     def addresses_of(self, governor: Governor) -> list[str]:
-        """The owner may have put a better address into the settings."""
+        """Return the addresses to try for `governor`. The configured one is first, as the owner may have corrected
+        it."""
         is_in_settings = governor.authority_pem == self._files.authority_pem
         return list(dict.fromkeys([self._files.address, governor.address] if is_in_settings else [governor.address]))
 
     def follow(self) -> bool:
-        """Returns whether the roots have changed."""
+        """Update the issuers and roots from the current governors, and return whether the roots have changed."""
         node, present = self._node, self._known.present()
         if present.governors != self._known.saved.governors:
             self._known.saved, self._told = present, ()
@@ -114,7 +119,9 @@ class TrustedAuthorities:
             await asyncio.sleep(FOLLOW_S)
 
     async def catch_up(self) -> None:
-        """The count in the saved list is one desk's word. If it is too high, the ledger would never overrule it."""
+        """Replace the saved list of governors with the ledger's once the node has caught up. The list's count of
+        membership changes comes from a single endpoint. If it were too high, the ledger would never override the
+        list."""
         node = self._node
         ask_ledger = partial(node.part(LedgerClient).holdings, node.genesis.joining.treasury)
         while self._known.is_ahead:
@@ -143,7 +150,8 @@ class TrustedAuthorities:
         return not node.validator_history.newest.carried_by(there) or there.isdisjoint(node.members.heard_governors)
 
     async def ask_desks(self) -> None:
-        """Takes what at least half of the answering governors name, so that one of three cannot lead a node astray."""
+        """Query the governors' endpoints, and accept each governor that at least half of the responses list. A single
+        governor out of three therefore cannot mislead the node."""
         governors = self._known.present().governors
         addresses = sorted({self._files.address, *(one.address for one in governors)} - {""})
         answers = dict(filter(None, await asyncio.gather(*map(self._ask, addresses))))

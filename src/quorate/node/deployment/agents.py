@@ -1,7 +1,7 @@
 """Starts, finds and stops the agents of a deployment.
 
-Each has the record of its process in its own folder. While that record exists the agent is wanted: the supervisor
-starts it again after a crash, and when the deployment starts.
+Each agent has a process record in its own directory. While that record exists, the agent is enabled: the supervisor
+restarts it after a crash, and starts it with the deployment.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ def agent_folder(home: Path, name: str) -> Path:
 
 @contextlib.contextmanager
 def in_charge_of(folder: Path, *, waits: bool = True) -> Iterator[None]:
-    """Only one process at a time starts or stops an agent. Without `waits`, it raises OSError if another one does."""
-    import fcntl  # not at the top: every client imports this file, also on a system without the module
+    """Hold the lock for starting or stopping an agent. With `waits=False`, raise OSError if it is already held."""
+    import fcntl  # imported late, because clients also import this module on systems without fcntl
 
     with (folder / "start.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
@@ -44,19 +44,19 @@ def spawn_agent(folder: Path) -> Process:
     try:
         record(folder, [process])
     except OSError:
-        child.kill()  # nobody could find it to stop it
+        child.kill()  # without a record, nothing could find the process to stop it
         raise
     return process
 
 
 def running_agents(home: Path, name: str = "") -> list[Process]:
-    """The agent of this name, or all."""
+    """Return the process of the named agent if it is running, or of all running agents if `name` is empty."""
     folders = [agent_folder(home, name)] if name else sorted((home / AGENTS).glob("*"))
     return [process for folder in folders for process in recorded(folder) if is_alive(process)]
 
 
 def stop_agents(home: Path, name: str = "") -> list[str]:
-    """A named agent stays down. Without a name all of them stop, and come back with the deployment."""
+    """Stop and disable the named agent. Without a name, stop all agents until the deployment starts again."""
     with contextlib.ExitStack() as held:
         if name and (folder := agent_folder(home, name)).is_dir():
             held.enter_context(in_charge_of(folder))
@@ -66,7 +66,7 @@ def stop_agents(home: Path, name: str = "") -> list[str]:
 
 
 def revive_agents(home: Path) -> list[str]:
-    """Starts the wanted agents that do not run. One that has given up with an error needs its owner."""
+    """Restart the enabled agents that are not running, except those that exited with an error other than NoNetwork."""
     revived = []
     for path in (home / AGENTS).glob(f"*/{RECORD}") if has_listener(str(home)) else ():
         with contextlib.suppress(OSError), in_charge_of(folder := path.parent, waits=False):

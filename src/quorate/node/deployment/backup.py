@@ -1,8 +1,8 @@
-"""Writes the deployment of a member into one file while it runs, and makes a deployment from such a file
-(docs/adr/networks.md).
+"""Backs up a member's running deployment into one file, and restores a deployment from such a file.
 
-The store in a backup is marked. A node that starts from it recovers first (`node/drain_state.py`), however it was
-unpacked. No backup has a ledger, the record of a vote, or the authority's key (docs/adr/networks.md).
+The store in a backup carries a marker, so a node that starts from it runs recovery first (`node/drain_state.py`), even
+if it was unpacked by hand. No backup contains a ledger, a validator's votes or the authority's key
+(docs/adr/networks.md).
 """
 
 from __future__ import annotations
@@ -70,7 +70,8 @@ _NEEDED_BY = {
 
 
 class Backup(NamedTuple):
-    """A restore also needs the files `kept_apart`. With `has_validator` it needs others that still make blocks."""
+    """Describes a backup file. A restore also needs the files in `kept_apart`, which the backup omits. If
+    `has_validator` is set, it also needs other validators that still produce blocks."""
 
     node: str
     network: str
@@ -93,7 +94,7 @@ def write_backup(home: Path, target: Path) -> Backup:
 
 
 def write_backup_with(home: Path, target: Path, further: tuple[str, ...]) -> Backup:
-    """Write a backup that also has the `further` files of the home."""
+    """Write a backup that also includes the files `further`, whose paths are relative to `home`."""
     require_local(target, "file")
     load_genesis(home)
     roles, tools = _roles(home), backup_tools()
@@ -116,9 +117,11 @@ def write_backup_with(home: Path, target: Path, further: tuple[str, ...]) -> Bac
 
 
 def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, Path]]:
-    """The order fits them together while processes write: an agent's anchors tell of entries in its store, these tell
-    of jobs in the node's store, and blobs and keys are on disk before the rows that name them. `copy` is used again
-    for each file that is made here."""
+    """Yield the archive name and source path of each file. The path `copy` is reused for every generated file.
+
+    The order keeps the backup consistent while processes write: an agent's anchors refer to entries in its store, the
+    entries refer to jobs in the node's store, and blobs and keys are written before the rows that refer to them.
+    """
     copy.write_bytes(format_of(home).text())
     yield FORMAT_FILE, copy
     yield from ((name, home / name) for name in kept_files(home, f"{AGENTS}/") if _ANCHOR.fullmatch(name))
@@ -129,7 +132,7 @@ def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, P
                 asyncio.run(_mark(copy))
             yield name, copy
     for name in kept_files(home):
-        if name == NODE_KEY:  # unsealed, because a backup must outlive the machine and its TPM
+        if name == NODE_KEY:  # stored unsealed, because a backup must work without this machine's TPM
             copy.write_bytes(read_secret(home / name))
             yield name, copy
         elif not (name == FORMAT_FILE or _ANCHOR.fullmatch(name) or is_database(home, name)):
@@ -137,7 +140,7 @@ def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, P
 
 
 def _roles(home: Path) -> tuple[str, ...]:
-    """Those of the process `node`. Raises PolicyRefused if no backup can restore it safely."""
+    """Return the roles of the `node` process. Raise PolicyRefused if it cannot be restored safely from a backup."""
     roles = load_config(home / CONFIG).roles
     if is_local(str(home)):
         fix = "run quorate localnet down, then move the whole QUORATE_HOME directory"
@@ -152,7 +155,7 @@ def _roles(home: Path) -> tuple[str, ...]:
 
 
 def kept_apart(home: Path) -> tuple[str, ...]:
-    """What a restore needs and no backup has."""
+    """Return the names of the files that a restore of this node needs but that backups omit."""
     if "authority" not in _roles(home):
         return ()
     has_sequencer = _is_founder(home) and not load_genesis(home).validators
@@ -218,8 +221,8 @@ def staging_home(home: Path, source: Path) -> Iterator[tuple[IO[bytes], Path]]:
 
 
 def unpack_backup(file: IO[bytes], folder: Path, names: re.Pattern[str] = KEPT) -> int:
-    """Leaves a home of today's format in `folder`, and returns the number of files. The format is read first, because a
-    later release may keep other files."""
+    """Unpack a backup into `folder`, convert it to the current home format, and return the number of files. The format
+    version is checked first, because a backup from a later release may contain different files."""
     if (text := _format_entry(file)) is not None:
         format_in(text, "the backup", "backup")
     if not names.fullmatch(SEQUENCER_KEY) and _is_recovery_file(file):
@@ -235,21 +238,21 @@ def unpack_backup(file: IO[bytes], folder: Path, names: re.Pattern[str] = KEPT) 
 
 
 def _is_recovery_file(file: IO[bytes]) -> bool:
-    """Damage is left to the reading of the whole file, which names it."""
+    """Return whether the archive holds the sequencer's key. Corruption is ignored here; `read_archive` reports it."""
     with contextlib.suppress(Exception), zipfile.ZipFile(file) as archive:
         return SEQUENCER_KEY in archive.namelist()
     return False
 
 
 def _format_entry(file: IO[bytes]) -> bytes | None:
-    """None if there is none. Damage is left to the reading of the whole file, which names it."""
+    """Return the content of the archive's format file, or None if it is missing or unreadable."""
     with contextlib.suppress(Exception), zipfile.ZipFile(file) as archive, archive.open(FORMAT_FILE) as entry:
         return entry.read(FORMAT_BYTES_MAX)
     return None
 
 
 def lacks_of(source: Path) -> str:
-    """What the release that wrote this backup has left out of it. Empty if nothing."""
+    """Return a message that lists what this backup omits because an old release wrote it, or "" if it is complete."""
     with source.open("rb") as file:
         if _format_entry(file) is not None:
             return ""
@@ -261,14 +264,15 @@ def lacks_of(source: Path) -> str:
 
 
 def rehearse_restore(source: Path) -> None:
-    """Raises what a restore would raise about this file. Nothing is left afterwards."""
+    """Validate a backup by unpacking it into a temporary directory. Raise the errors that a restore would raise for
+    it."""
     with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=source.parent) as folder:
         unpack_backup(file, Path(folder))
 
 
 def stage_restore(home: Path, source: Path) -> None:
-    """Lays the stores of a backup beside those of its running node, whose next start takes them. Keys and settings
-    stay as they are, because they may be newer."""
+    """Place the stores of a backup beside those of the running node, which switches to them at its next start. The
+    node's keys and settings are not replaced, because they may be newer."""
     with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as name:
         folder = Path(name)
         unpack_backup(file, folder)
@@ -288,7 +292,8 @@ def _require_no_node(home: Path) -> None:
 
 
 def _require_rest(folder: Path, home: Path) -> None:
-    """A node with a desk is restored beside what its backup lacks. All others need a home without a network."""
+    """Raise unless `home` is a valid target for the backup in `folder`. For a governor, it must hold the files that
+    backups omit. For any other node, it must not contain a network."""
     apart = kept_apart(folder)
     is_other = (home / GENESIS).exists() and load_genesis(home) != load_genesis(folder)
     if is_other or (not apart and any((home / name).exists() for name in (GENESIS, "authority.key"))):
@@ -305,7 +310,7 @@ def _require_rest(folder: Path, home: Path) -> None:
             fix=fix,
         )
     if "sequencer" in apart and not (home / "sequencer" / "store.db").exists():
-        # A part of that directory could start as a sequencer with an empty ledger.
+        # An incomplete directory could start as a sequencer with an empty ledger, so it must be absent.
         if not (home / "sequencer").exists() and asyncio.run(_knows_other_validators(folder)):
             return
         fix = f"move the directory sequencer from the old disk into {home}; never use an older copy{_OR_RECOVER}"
@@ -317,8 +322,7 @@ def _require_rest(folder: Path, home: Path) -> None:
 
 
 async def _knows_other_validators(folder: Path) -> bool:
-    """Return whether the unpacked backup in `folder` knows that the sequencer has handed over, and that other
-    validators have the ledger."""
+    """Return whether the backup in `folder` records a handover of the ledger to other validators."""
     store = backup_tools().open_store(folder / STORE)
     try:
         handovers = [decode(row, Handover) for _, row in store.scan(HANDOVER)]
@@ -329,7 +333,7 @@ async def _knows_other_validators(folder: Path) -> bool:
 
 
 def _place(folder: Path, listen: str | None) -> None:
-    config = replace(load_config(folder / CONFIG), home=str(folder))  # a start sets the true home
+    config = replace(load_config(folder / CONFIG), home=str(folder))  # the real home is set at the next start
     has_desk = "authority" in config.roles
     if listen is not None:
         if has_desk or not (config.listen or config.listen_is_chosen):
@@ -351,7 +355,7 @@ def _place(folder: Path, listen: str | None) -> None:
 
 
 def _check(folder: Path) -> None:
-    """Raises unless a node can start from these files."""
+    """Raise unless a node can start from these files."""
     try:
         identity_under(folder)
         genesis, config = load_genesis(folder), load_config(folder / CONFIG)
@@ -376,7 +380,7 @@ def _require_files(folder: Path, names: tuple[str, ...]) -> None:
 
 
 def _move_in(folder: Path, home: Path) -> None:
-    """The genesis comes last, because nothing starts without it."""
+    """Move the restored files into `home`, undoing this on error. The genesis is last, as nothing starts without it."""
     with contextlib.ExitStack() as undo:
         for path in sorted(_missing(folder, home), key=lambda path: path == folder / GENESIS):
             target = home / path.relative_to(folder)
@@ -386,7 +390,8 @@ def _move_in(folder: Path, home: Path) -> None:
 
 
 def _missing(folder: Path, home: Path) -> Iterator[Path]:
-    """What has survived in the home stays, because it may be newer: a validator, an agent, a file of rules."""
+    """Yield the restored paths to move into `home`. Existing validators, agents and rules stay, as they may be
+    newer."""
     for path in folder.iterdir():
         there = home / path.name
         if not os.path.lexists(there) or (path.name in _OF_NETWORK and not (home / GENESIS).exists()):

@@ -1,4 +1,4 @@
-"""Which files of a home are in a backup: all but those that are listed here. So a new feature's files are kept."""
+"""Selects the files of a home for a backup. Only the listed ones are excluded, so new files are included by default."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from quorate.node.deployment.migration import COPY
 
 _PROCESS = r"(node|validator|agents/[^/]+)"
 DISPOSABLE = (
-    # of running processes
+    # the state of running processes
     r"localnet\.json|supervisor\.json|warm|node/(door\.url|gateway\.port|containers|results)",
     rf"{_PROCESS}/error\.json",
     r".*(\.db|\.sqlite|\.jsonl|/start)\.lock|node/blobs/lock|client/(.+/)?issuer/lock|client/(.+/)?locks/[0-9a-f]{64}",
     # logs
     rf"supervisor\.log(\.1)?|{_PROCESS}/(log\.txt(\.1)?|wire\.log|cometbft\.(log|old))",
-    # made again when they are needed; an agent writes its audit log again from its store, which has every entry
+    # regenerated on demand; an agent rebuilds its audit log from its store, which has every entry
     r"artefacts|node/measured\.json|agents/[^/]+/(log|index\.db)",
-    # unfinished; what a journal of SQLite has is in the copy of its database
+    # temporary files; the content of an SQLite journal is included in the copy of its database
     r"node/blobs/(partial|staging)|node/data/[^/]+/unfinished|.*\.new|.*/\.[^/]+\.[0-9a-f]{16}",
     r".*\.(db|sqlite)-(wal|shm|journal)|(.*/)?\.(backup|restore)-[^/]+|\.migrating|\.carried|node/restored",
     # earlier states of the same home
@@ -29,19 +29,19 @@ DISPOSABLE = (
 )
 KEPT_APART = (
     r"authority\.key|sequencer|validator/(store\.db|blobs)|(node|validator)/(consensus\.signed|cometbft)",
-    # the same in a copy of the home that the user has renamed; an agent may have any name
+    # the same files inside a renamed copy of the home; `agents/` is exempt because an agent may have any name
     r"(?!agents/).+/(authority\.key|(sequencer|validator)/(store\.db|blobs)|consensus\.signed)",
 )
-"""Restoring an older copy of these would do harm, or they must not travel (docs/adr/networks.md). The user is told."""
+"""Files that are unsafe to restore from an older copy, or that must not leave the machine (docs/adr/networks.md)."""
 KEPT = re.compile(rf"(?!({'|'.join((*DISPOSABLE, *KEPT_APART))})(/|\Z))(?!(.*/)?\.{{0,2}}(/|\Z))[^\0]+", re.DOTALL)
-"""Matches the path of a kept file or folder. No part of such a path is empty, `.` or `..`."""
+"""Matches the path of a file or directory that is backed up. No component of such a path is empty, `.` or `..`."""
 
 
 def kept_files(home: Path, inside: str = "", above: tuple[str, ...] = ()) -> Iterator[str]:
-    """Their paths in the home. Links are followed, because a folder may be on another disk. Sockets are left out."""
+    """Yield the relative paths of the files to back up. Follow symlinks, as a directory may be on another disk."""
     if (real := os.path.realpath(home / inside)) in above:
         return
-    with contextlib.suppress(FileNotFoundError), os.scandir(home / inside) as found:  # a node removes folders
+    with contextlib.suppress(FileNotFoundError), os.scandir(home / inside) as found:  # it may just have been removed
         for entry in found:
             if not KEPT.fullmatch(name := inside + entry.name):
                 continue
@@ -58,7 +58,8 @@ def kept_files(home: Path, inside: str = "", above: tuple[str, ...] = ()) -> Ite
 
 
 def is_database(home: Path, name: str) -> bool:
-    """It goes by names. A node that opened and closed its own store to look would lose SQLite's locks on it."""
+    """Return whether `name` is an SQLite database, judging by file names only. If a node opened and closed its own
+    store to read the header, it would lose SQLite's locks on the file."""
     is_ours = name.endswith("/store.db") or (name.startswith("here/") and name.endswith(".sqlite"))
     return is_ours or (name.endswith((".db", ".sqlite")) and (home / f"{name}-wal").exists())
 

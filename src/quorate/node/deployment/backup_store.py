@@ -1,4 +1,5 @@
-"""The backups that a running node writes under QUORATE_HOME/backups. A caller chooses no path, and gets no bytes."""
+"""Manages the backups that a running node writes to QUORATE_HOME/backups. Callers cannot choose a path or read a
+file."""
 
 from __future__ import annotations
 
@@ -19,12 +20,12 @@ from quorate.node.node import Node
 
 BACKUPS_MAX = 10
 ANSWER_S = 0.1
-"""How long the node stays after a restore is decided, so that its answer leaves."""
+"""The delay before the node stops for a restore, so that its response can still be sent."""
 
 
 class BackupStore:
-    """It imports `backup` late, because most nodes never need it. `stop` ends the process, which its supervisor then
-    starts again."""
+    """Lists, writes, checks and restores backups. `stop` ends the process, which the supervisor then restarts. The
+    `backup` module is imported lazily, because most nodes never need it."""
 
     def __init__(self, config: NodeConfig, node: Node, stop: Callable[[], None]) -> None:
         self._node = node
@@ -44,7 +45,7 @@ class BackupStore:
         return await asyncio.to_thread(self._alone, partial(self._check, self._named(name)))
 
     async def restore(self, name: str) -> BackupView:
-        """Returns a backup of the present state, with which the restore can be undone."""
+        """Stage the named backup and restart the node. Return a new backup of the current state, for undoing this."""
         path, loop = self._named(name), asyncio.get_running_loop()
         self._require_idle()
         stop_soon = partial(loop.call_soon_threadsafe, loop.call_later, ANSWER_S, self._stop)
@@ -64,7 +65,7 @@ class BackupStore:
         self._check(path)
         present = self._write()
         self._require_room(path.stat().st_size)
-        self._require_idle()  # somebody may have resumed it meanwhile
+        self._require_idle()  # the node may have been resumed meanwhile
         stage_restore(self._home, path)
         stop_soon()
         return present
@@ -81,7 +82,8 @@ class BackupStore:
         return sorted(self._folder.glob("*.zip"), reverse=True)
 
     def _alone(self, work: Callable[[], Path]) -> BackupView:
-        """The thread holds the lock, because it goes on when its caller has left."""
+        """Run `work` under the lock. The worker thread holds the lock, as it keeps running if its caller is
+        cancelled."""
         if not self._busy.acquire(blocking=False):
             raise WorldError(
                 "another backup is being written or checked",
@@ -100,7 +102,7 @@ class BackupStore:
         from quorate.node.deployment.backup import kept_apart, write_backup
         from quorate.node.deployment.backup_files import kept_bytes
 
-        kept_apart(self._home)  # refuses a node that has no backup
+        kept_apart(self._home)  # raises if this node cannot be backed up
         if len(self._files()) >= BACKUPS_MAX:
             fix = f"move the files of {self._folder} to another machine"
             raise PolicyRefused(
@@ -120,7 +122,7 @@ class BackupStore:
         return path
 
     def _require_room(self, size_bytes: int) -> None:
-        """A backup must not take the room that the node needs for its work."""
+        """Raise DiskFull if writing `size_bytes` would use disk space that the node needs for its work."""
         needed, free = size_bytes + 2 * self._config.free_bytes_min, shutil.disk_usage(self._folder).free
         if free < needed:
             limit, fix = f"{needed // MIB} MiB", "write to another disk with quorate node backup FILE"

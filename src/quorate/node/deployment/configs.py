@@ -30,12 +30,12 @@ LATER_SETTINGS = (
     "one_port",
     "hardware_enclave",
 )
-"""Release 0.2.0 refuses a file with one of these. They are written only when set, which keeps the way back open."""
+"""Release 0.2.0 rejects a file with one of these settings. They are written only when set, to allow a downgrade."""
 
 
 class Switches(NamedTuple):
-    """What a start may change. None leaves a setting as it was. Each process keeps everything for at least
-    `keep_days`."""
+    """The settings that a start command may change. None leaves a setting unchanged. `keep_days` is the minimum time
+    for which each process retains its data, and `door` is the API's TCP listener."""
 
     wire_log: bool = False
     keep_days: int | None = None
@@ -50,11 +50,11 @@ class Switches(NamedTuple):
 
 AS_BEFORE = Switches()
 OF_THE_NODE = ("door", "runs_jobs", "device_class")
-"""These switches are only for the process `node`."""
+"""These switches apply only to the `node` process."""
 
 
 def promised_per_mille(percent: float) -> int:
-    """Raises InvalidField unless an offer can promise this uptime."""
+    """Convert an uptime percentage to per mille. Raise InvalidField if an offer cannot promise this value."""
     if not 0 <= percent <= 100 or round(percent, 1) != percent:
         raise InvalidField(
             f"{percent:g} is not a valid uptime percentage",
@@ -66,7 +66,7 @@ def promised_per_mille(percent: float) -> int:
 
 
 def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
-    """Raises NetworkRunning if the network is up with other settings."""
+    """Validate the switches and fill in `keep_days`. Raise NetworkRunning if the network runs with other settings."""
     for field, what in (("containers", "them"), ("sim_enclave", "it")) if was_up else ():
         wanted, word = getattr(asked, field), field.replace("_", "-")
         configs = (load_config(home / name / "config.json") for name in process_names(home))
@@ -104,7 +104,7 @@ def _check_caps(home: Path, caps: NodeCaps, *, was_up: bool) -> None:
 
 
 def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
-    """The days that were asked for, or else those of the last start: a forgotten option must not remove anything."""
+    """Return the requested retention in days, or else the previous one, so that omitting the option deletes nothing."""
     if asked is not None and not 0 <= asked <= KEEP_DAYS_MAX:
         limit = f"0 to {KEEP_DAYS_MAX} days"
         raise InvalidField(
@@ -124,14 +124,14 @@ def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
 
 
 def process_names(home: Path) -> list[str]:
-    """The folders of the processes of a deployment. Every deployment has `node`."""
+    """Return the directory names of a deployment's processes. Every deployment has `node`."""
     providers = sorted((path.name for path in home.glob("provider-*")), key=lambda name: int(name.split("-")[1]))
     return [*(name for name in LEDGER_FOLDERS if (home / name).is_dir()), "node", *providers]
 
 
 def configure(home: Path, switches: Switches) -> list[NodeConfig]:
-    """Prepares a start. Roles, prices and other settings stay as the operator left them. Raises PortTaken for a port
-    that the operator has named."""
+    """Apply the switches to each process's configuration and save it. Roles, prices and other settings stay as the
+    operator left them. Raise PortTaken if a port that the operator chose is in use."""
     changed = {name: value for name, value in switches._asdict().items() if value is not None}
     caps = changed.pop("caps")
     own = {name: changed.pop(name) for name in OF_THE_NODE if name in changed}
@@ -157,7 +157,7 @@ def save_config(config: NodeConfig) -> None:
 
 
 def first_config(home: Path, name: str, providers: int = 1) -> NodeConfig:
-    """The configuration of a founder's process in the folder `name`, without addresses."""
+    """Return the initial configuration, without addresses, of the founder's process in the directory `name`."""
     roles = FOUNDERS_ROLES if name == "node" else (name.partition("-")[0],)
     return NodeConfig(
         roles=roles,
@@ -172,7 +172,8 @@ def first_config(home: Path, name: str, providers: int = 1) -> NodeConfig:
 
 
 def linked(configs: Sequence[NodeConfig], desk: str, listens: Sequence[str], dials: Sequence[str]) -> list[NodeConfig]:
-    """The founder's processes with their addresses. Each listens at one of `listens`, and is reached at its `dials`."""
+    """Add addresses to `configs`: the admission endpoint `desk`, each process's entry of `listens`, and peers'
+    `dials`."""
     return [
         replace(config, desk=desk, listen=listen, connect=tuple(other for other in dials if other != own))
         for config, listen, own in zip(configs, listens, dials, strict=True)
@@ -180,7 +181,7 @@ def linked(configs: Sequence[NodeConfig], desk: str, listens: Sequence[str], dia
 
 
 def _on_loopback(home: Path) -> list[NodeConfig]:
-    """A local network keeps its ports, but for those that another program has taken meanwhile."""
+    """Return the configurations of a local network. Each port is reused unless another program has taken it."""
     names, configs = process_names(home), []
     for name in names:
         path = home / name / "config.json"

@@ -66,9 +66,9 @@ ENDS_MAX = 3
 CLOCKS_S = 10.0
 START_TIMEOUT_S = 50.0
 SEAT_S = 300.0
-"""A validator takes a snapshot and catches up before it works."""
+"""How long to wait for a new validator, which must load a snapshot and catch up before it can vote."""
 ANSWER_S = 20.0
-"""A provider loads its HTTP server at the first question."""
+"""The timeout of a status request. It is long because a provider loads its HTTP server at the first request."""
 QUIET_S = 3.0
 
 
@@ -87,7 +87,7 @@ class ProcessStatus(NamedTuple):
 
 @contextlib.contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Delays Ctrl-C until every started process is recorded, so that none is left behind."""
+    """Delay Ctrl-C and SIGTERM until the block ends, so that no process is started without being recorded."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -105,7 +105,7 @@ def uninterrupted() -> Iterator[None]:
 
 @contextlib.contextmanager
 def alone(home: Path) -> Iterator[None]:
-    """Lets one command at a time make or start a deployment. Creates `home` if it is missing. Raises
+    """Lock `home`, creating it if needed, so that only one command at a time creates or starts a deployment. Raise
     NetworkRunning if another machine or container is running the deployment."""
     check_socket_path(home / DOOR)
     while True:
@@ -114,7 +114,7 @@ def alone(home: Path) -> Iterator[None]:
             descriptor = os.open(home, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
-            if os.fstat(descriptor).st_nlink:  # else the command before has failed, and removed the folder
+            if os.fstat(descriptor).st_nlink:  # zero if the previous lock holder failed and removed the directory
                 require_not_running_elsewhere(home)
                 yield
                 return
@@ -123,12 +123,12 @@ def alone(home: Path) -> Iterator[None]:
 
 
 def _unsaid(line: str) -> None:
-    """For callers without a user."""
+    """Discard a progress message. This is the default for non-interactive callers."""
 
 
 def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> bool:
-    """Starts the deployment, and returns whether it was up already. Waits until its node answers and, in a local
-    network, has an offer of each provider. If that fails or is interrupted, stops what it has started."""
+    """Start the deployment, and return whether it was already running. Wait until its node responds and, in a local
+    network, has an offer from each provider. On failure or interruption, stop the processes that this call started."""
     load_genesis(home)
     with contextlib.ExitStack() as undo:
         with alone(home):
@@ -145,7 +145,7 @@ def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None]
 
 
 def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> NoReturn:
-    """Turns this process into the supervisor of the deployment. It stops the deployment when it is asked to end."""
+    """Replace this process with the deployment's supervisor, which stops the deployment when it is terminated."""
     load_genesis(home)
     with alone(home):
         if is_up(home):
@@ -159,8 +159,7 @@ def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], 
 
 
 def prepare(home: Path, switches: Switches, say: Callable[[str], None] = _unsaid) -> None:
-    """Migrates the home, and writes a configuration and a record for each process. If the deployment is up, only checks
-    the switches."""
+    """Migrate the home and write each process's configuration and record. If it is running, only check the switches."""
     was_up = is_up(home)
     with disk_errors(home):
         switches = checked_switches(home, switches, was_up=was_up)
@@ -169,7 +168,7 @@ def prepare(home: Path, switches: Switches, say: Callable[[str], None] = _unsaid
                 say(line)
             return
         if format_of(home).number < TODAY.number:
-            stop_agents(home)  # they outlive a killed node, and come back with the site
+            stop_agents(home)  # agents survive a killed node; the supervisor starts them again
             say(str(migrate(home)))
         record(home, [_unstarted(config) for config in configure(home, switches)])
 
@@ -179,14 +178,14 @@ def _unstarted(config: NodeConfig) -> Process:
 
 
 def other_release_runs(home: Path) -> str:
-    """What to tell the operator of a deployment that is up. Empty if this release has started it."""
+    """Return a notice for the operator if another release started the running deployment, or else ""."""
     release = next((process.release or SECOND.release for process in recorded(home)), __version__)
     restart = f"{stop_command(home)}, then {start_command(home)}"
     return "" if release == __version__ else f"release {release} is still running; to run {__version__}: {restart}"
 
 
 def migrate_home(home: Path, carry_over: CarryOver) -> Migrated | None:
-    """Migrates without a start. None if the home has today's format."""
+    """Migrate the home without starting it. Return None if it already has the current format."""
     if not any((home / name).exists() for name in ("network.cbor", "client/identity.key", CARRIED)):
         raise NoNetwork(
             f"{home} contains neither a network nor keys",
@@ -202,7 +201,7 @@ def migrate_home(home: Path, carry_over: CarryOver) -> Migrated | None:
 
 
 def _await_start(home: Path, *, patient: bool) -> None:
-    """Gives up if a process ends. With `patient`, it lets the supervisor start it again a few times."""
+    """Wait until the deployment is ready. Raise if a process exits once or, with `patient`, `ENDS_MAX` times."""
     ends_before = {process.name: process.ends for process in recorded(home)}
     providers = {name for name in process_names(home) if name.startswith("provider-")}
     deadline, view = time.monotonic() + START_TIMEOUT_S, None
@@ -213,13 +212,13 @@ def _await_start(home: Path, *, patient: bool) -> None:
                 raise _failed_start(home, process.name, process.last_end)
         view = node_view(home)
         if providers and clock_trouble(view):
-            return  # no offer will come, and `ledger confirm-clock` needs the processes
-        # Offers stand over a restart, but only providers that are connected are drawn. One peer is the sequencer.
+            return  # no offer will arrive, and `ledger confirm-clock` needs the processes running
+        # Offers survive a restart, but only connected providers are drawn. One of the peers is the sequencer.
         if view and min(view.offers, max(0, view.peers - 1)) >= len(providers.difference(view.removed_founders)):
             return
         time.sleep(0.05)
     if any(_asked(home / name / "door.sock", "/v1/node").get("service", "serving") != "serving" for name in providers):
-        return  # its offer will not come
+        return  # a drained or recovering provider posts no offer
     awaited = f"all {len(providers)} providers to connect and post their offers" if view else "the node to respond"
     raise WorldError(
         f"the network did not start: timed out waiting for {awaited}",
@@ -229,7 +228,7 @@ def _await_start(home: Path, *, patient: bool) -> None:
 
 
 def _failed_start(home: Path, name: str, end: ProcessEnd) -> QuorateError:
-    """A process that got no certificate hands the class of its error on."""
+    """Return the error for a process that exited during startup. Admission errors keep their exception class."""
     error, fix = end.error, f"see {home / name / 'log.txt'}, then {start_command(home)}"
     if error is None:
         return WorldError(f"{name} exited during startup: {end.last_line or 'its log is empty'}", field=name, fix=fix)
@@ -240,18 +239,18 @@ def _failed_start(home: Path, name: str, end: ProcessEnd) -> QuorateError:
 
 
 def await_service(home: Path, progress: Callable[[str], None], patience_s: float = START_TIMEOUT_S) -> NodeView:
-    """Waits until the started node does its work. After an error it keeps running, and trying."""
+    """Wait until the started node is operational. If this raises, the node keeps running and retrying."""
     began, said = time.monotonic(), ""
     while True:
         view, waited_s = node_view(home), time.monotonic() - began
         trouble = trouble_of(home, view, is_starting=True)
-        # The clocks of members that are up vouch for the ledger's within moments.
+        # Running members confirm the ledger's clock within seconds, so a clock error gets a shorter wait.
         until_s = min(patience_s, CLOCKS_S) if isinstance(trouble, ClockSkew) else patience_s
         if trouble and (isinstance(trouble, NotAMember | OtherVersion) or waited_s > until_s):
             raise trouble
-        if view and view.waits_for == NO_STAKE:  # waiting does not bring one
+        if view and view.waits_for == NO_STAKE:  # waiting would not provide a stake
             return view
-        # Some providers may be away for long, so their offers are worth only a short wait.
+        # Some providers may be offline for a long time, so wait only briefly for their offers.
         if view and not trouble and (not view.offers_missing or waited_s > QUIET_S):
             return view
         if view and waited_s > QUIET_S and view.waits_for not in ("", said) and not isinstance(trouble, ClockSkew):
@@ -261,7 +260,7 @@ def await_service(home: Path, progress: Callable[[str], None], patience_s: float
 
 
 def clock_trouble(view: NodeView | None) -> QuorateError | None:
-    """The error, if the ledger takes no work because of its clock."""
+    """Return an error if the ledger is refusing work because of its clock, or else None."""
     cause = view.waits_for.removeprefix("the ledger: ") if view else ""
     return build_unavailable_error(cause) if is_about_clock(cause) else None
 
@@ -316,8 +315,7 @@ def has_open_jobs(home: Path) -> bool:
 
 
 def supervise(home: Path) -> None:
-    """Starts the supervisor, which starts all recorded processes. It keeps running after this command and its terminal
-    have ended."""
+    """Start the supervisor, which starts all recorded processes and outlives this command and its terminal."""
     together = is_local(str(home)) and not any(process.pid for process in recorded(home))
     with (home / SUPERVISOR_LOG).open("ab") as log:
         child = subprocess.Popen(
@@ -338,24 +336,24 @@ def _record_supervisor(home: Path, pid: int) -> None:
 
 
 def is_supervised(home: Path) -> bool:
-    """Whether a process that ends is started again."""
+    """Return whether the supervisor is running, so that a process that exits is restarted."""
     return is_alive(recorded_supervisor(home))
 
 
 def end_supervisor(home: Path) -> None:
-    """Ends the supervisor. Running processes go on, but are not started again if they end."""
+    """Stop the supervisor. The other processes keep running, but are no longer restarted."""
     stop([recorded_supervisor(home)])
     (home / SUPERVISOR).unlink(missing_ok=True)
 
 
 def overview(api_socket: Path) -> dict[str, Any]:
-    """The network as the requester's node reports it. Empty if the node does not answer."""
+    """Return the network status that the requester's node reports, or an empty dict if it does not respond."""
     found = _asked(api_socket, "/v1/network")
     return msgspec.structs.asdict(from_plain(found, NetworkView)) if found else {}
 
 
 def node_view(home: Path) -> NodeView | None:
-    """What the node of a deployment says about itself. None if it does not answer."""
+    """Return the status of the deployment's node, or None if it does not respond."""
     found = _asked(home / DOOR, "/v1/node", ANSWER_S)
     return from_plain(found, NodeView) if found else None
 
@@ -376,7 +374,7 @@ def _asked(api_socket: Path, path: str, patience_s: float = 2) -> dict[str, Any]
 
 
 def status(home: Path) -> list[ProcessStatus]:
-    """Every recorded process, and whether it is alive."""
+    """Return the status of every recorded process."""
     return [
         ProcessStatus(
             p.name, p.role, p.pid, is_alive(p), p.port, memory_kib(p.pid) if is_alive(p) else 0, p.ends, p.last_end
@@ -386,7 +384,7 @@ def status(home: Path) -> list[ProcessStatus]:
 
 
 def memory_kib(pid: int) -> int:
-    """Proportional set size in KiB (proc(5), smaps_rollup)."""
+    """Return the proportional set size in KiB (proc(5), smaps_rollup), or 0 if it is unavailable."""
     with contextlib.suppress(OSError):
         for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
             if line.startswith("Pss:"):
@@ -395,9 +393,9 @@ def memory_kib(pid: int) -> int:
 
 
 def down(home: Path, *, purge: bool = False) -> list[str]:
-    """Stops every recorded process, the requester's side first, and returns the names of those that ran. With `purge`,
-    it also removes the whole network with its keys. It may be called if nothing runs. Raises NetworkRunning, and
-    changes nothing, if another machine or container is running the deployment."""
+    """Stop all recorded processes, if any, and return the names of those that were running. With `purge`, also delete
+    the network and its keys. Raise NetworkRunning, and change nothing, if another machine or container is running the
+    deployment."""
     require_not_running_elsewhere(home)
     ran = [process.name for process in recorded(home) if is_alive(process)]  # under systemd, the supervisor stops them
     end_supervisor(home)
@@ -413,12 +411,12 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
 
 
 def has_deployment(home: Path) -> bool:
-    """Also one that is only half made."""
+    """Return whether `home` contains a deployment, even a partly created one."""
     return any((home / name).exists() for name in ("network.cbor", "authority.key", "node/identity.key"))
 
 
 def _end_warm(home: Path) -> None:
-    """Ends the warm processes and removes their files. Without an API listener, no command starts a new one."""
+    """Stop the pre-started command processes and remove their files. No new one starts while the API is down."""
     stop(warm_processes(home))
     with contextlib.suppress(OSError):
         for path in (home / WARM).iterdir():
@@ -428,7 +426,7 @@ def _end_warm(home: Path) -> None:
 
 
 def remove_deployment(home: Path) -> None:
-    """Removes only files that a network has made. A folder with other files stays."""
+    """Delete the files that a deployment creates. The home directory stays if it contains other files."""
     others = (path.name for path in home.glob("client-*"))
     for name in ("client", "artefacts", "agents", *others, *process_names(home)):
         shutil.rmtree(home / name, ignore_errors=True)
@@ -455,7 +453,7 @@ def disk_errors(home: Path) -> Iterator[None]:
 
 
 def node_ids(home: Path) -> dict[str, str]:
-    """The id of each process of a local network, by its name. `quorate explain` shows its beginning."""
+    """Return the node id of each process of a local network, by name. `quorate explain` shows a prefix of this id."""
     genesis = load_genesis(home)
     names = {account.name: node_id(account.bundle).hex() for account in genesis.accounts}
     return {**names, "sequencer": node_id(genesis.ledger[0]).hex()}
