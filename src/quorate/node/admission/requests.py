@@ -28,7 +28,7 @@ from quorate.model.units import Digest, Millis
 
 V = TypeVar("V", bound=Value)
 
-_TOLD: tuple[type[errors.QuorateError], ...] = (
+_PUBLIC_ERRORS: tuple[type[errors.QuorateError], ...] = (
     errors.InvitationRefused,
     errors.NameTaken,
     errors.AlreadyJoined,
@@ -83,14 +83,14 @@ def signed_request(request: AdmissionQuestion, signers: Sequence[Identity]) -> b
     return encode(DeskRequest(version=OLDEST, body=encode(request), signatures=signatures))
 
 
-def read_request(question: bytes) -> tuple[AdmissionQuestion, tuple[bytes, ...]]:
-    if len(question) > DeskRequest.size_max:
+def read_request(data: bytes) -> tuple[AdmissionQuestion, tuple[bytes, ...]]:
+    if len(data) > DeskRequest.size_max:
         raise errors.MalformedBytes(
-            f"the admission request is too large ({len(question)} bytes)",
+            f"the admission request is too large ({len(data)} bytes)",
             field="size",
             limit=f"{DeskRequest.size_max} bytes",
         )
-    version = entry_in(question, "version")
+    version = entry_in(data, "version")
     if isinstance(version, int) and not OLDEST <= version <= NEWEST:
         message = (
             f"the governor supports admission protocol versions {OLDEST} to {NEWEST}, but this program uses version "
@@ -99,7 +99,7 @@ def read_request(question: bytes) -> tuple[AdmissionQuestion, tuple[bytes, ...]]
         raise errors.OtherVersion(
             message, field="version", fix=f"install a Quorate release that supports version {NEWEST}"
         )
-    signed = decode(question, DeskRequest)
+    signed = decode(data, DeskRequest)
     if type_tag_in(signed.body) == type_tag(RenewRequest):
         return decode(signed.body, RenewRequest), signed.signatures
     if type_tag_in(signed.body) == type_tag(PresenceRequest):
@@ -121,16 +121,16 @@ def check_signed(request: AdmissionQuestion, signers: Sequence[KeyBundle], signa
         verify(node_id(bundle), bundle, type_tag(request), request.network, value_digest(request), signature)
 
 
-def refusal_of(fault: Exception) -> DeskRefusal:
-    if not isinstance(fault, _TOLD):
+def refusal_of(error: Exception) -> DeskRefusal:
+    if not isinstance(error, _PUBLIC_ERRORS):
         fix = "try again later; the governor can find the cause in its node's log"
-        fault = errors.WorldError("the governor's node cannot handle the request right now", field="authority", fix=fix)
+        error = errors.WorldError("the governor's node cannot handle the request right now", field="authority", fix=fix)
     return DeskRefusal(
-        error=type(fault).__name__,
-        message=_plain(fault.message, 512),
-        field=_plain(fault.field, 128),
-        limit=_plain(fault.limit, 512),
-        fix=_plain(fault.fix, 512),
+        error=type(error).__name__,
+        message=_sanitize(error.message, 512),
+        field=_sanitize(error.field, 128),
+        limit=_sanitize(error.limit, 512),
+        fix=_sanitize(error.fix, 512),
     )
 
 
@@ -138,23 +138,28 @@ def read_answer(data: bytes, kind: type[V]) -> V:
     """Decode a response of the admission endpoint as `kind`. If the response is a refusal, raise its error."""
     if len(data) > DeskRefusal.size_max or type_tag_in(data) != type_tag(DeskRefusal):
         return decode(data, kind)
-    told = decode(data, DeskRefusal)
-    error = next((known for known in _TOLD if known.__name__ == told.error), errors.WorldError)
-    raise error(_plain(told.message), field=_plain(told.field), limit=_plain(told.limit), fix=_plain(told.fix))
+    refusal = decode(data, DeskRefusal)
+    error_type = next((known for known in _PUBLIC_ERRORS if known.__name__ == refusal.error), errors.WorldError)
+    raise error_type(
+        _sanitize(refusal.message),
+        field=_sanitize(refusal.field),
+        limit=_sanitize(refusal.limit),
+        fix=_sanitize(refusal.fix),
+    )
 
 
-def _plain(text: str, length_max: int | None = None) -> str:
+def _sanitize(text: str, length_max: int | None = None) -> str:
     """Truncate `text`, and replace all but printable ASCII with "?" so that it cannot control a terminal."""
-    return "".join(message if " " <= message <= "~" else "?" for message in text[:length_max])
+    return "".join(char if " " <= char <= "~" else "?" for char in text[:length_max])
 
 
-def check_clock(asker_ms: int, authority_ms: int, skew_ms_max: int) -> None:
+def check_clock(client_ms: int, authority_ms: int, skew_ms_max: int) -> None:
     """Raise ClockSkew if the two clocks differ by more than `skew_ms_max`. Both sides call this function and
     `check_uninvited`, so that a newcomer detects a problem before it sends its secret."""
-    if abs(asker_ms - authority_ms) > skew_ms_max:
-        side = "ahead of" if asker_ms > authority_ms else "behind"
+    if abs(client_ms - authority_ms) > skew_ms_max:
+        side = "ahead of" if client_ms > authority_ms else "behind"
         raise ClockSkew(
-            f"this machine's clock is {abs(asker_ms - authority_ms) // 1000} s {side} the governor's",
+            f"this machine's clock is {abs(client_ms - authority_ms) // 1000} s {side} the governor's",
             field="clock",
             limit=f"{skew_ms_max // 1000} s",
             fix="set both clocks (timedatectl set-ntp true), then try again",

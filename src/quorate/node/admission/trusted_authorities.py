@@ -61,7 +61,7 @@ class TrustedAuthorities:
         founder = Governor(node.genesis.joining.authority, files.authority_pem, files.address)
         self._known.saved = files.desks or Desks(0, (founder,))
         self._written = files.desks
-        self._told: tuple[Governor, ...] = ()
+        self._reported: tuple[Governor, ...] = ()
         self._wanted_ms = dict.fromkeys(files.roots, node.now())
         self.roots = frozenset(files.roots)
         self.own_issuer = b""
@@ -80,20 +80,20 @@ class TrustedAuthorities:
         """Update the issuers and roots from the current governors, and return whether the roots have changed."""
         node, present = self._node, self._known.present()
         if present.governors != self._known.saved.governors:
-            self._known.saved, self._told = present, ()
-        named = (*present.governors, *self._told)
+            self._known.saved, self._reported = present, ()
+        named = (*present.governors, *self._reported)
         if (accounts := frozenset(one.account for one in named)) != node.members.heard_governors:
             node.put(lambda turn: node.members.hear_governors(accounts))
-        if (issuers := self._usable(self._told) or self._usable(present.governors)) != self.issuers:
+        if (issuers := self._filter_usable(self._reported) or self._filter_usable(present.governors)) != self.issuers:
             self.issuers = issuers
             self.changed.set()
-        return self._trust({one.authority_pem for one in self._usable(named)})
+        return self._update_roots({one.authority_pem for one in self._filter_usable(named)})
 
-    def _usable(self, governors: tuple[Governor, ...]) -> tuple[Governor, ...]:
+    def _filter_usable(self, governors: tuple[Governor, ...]) -> tuple[Governor, ...]:
         own = self._files.authority_pem
         return tuple(one for one in governors if one.authority_pem == own or is_usual_authority(one.authority_pem))
 
-    def _trust(self, wanted: set[bytes]) -> bool:
+    def _update_roots(self, wanted: set[bytes]) -> bool:
         now = self._node.now()
         former = [(pem, at) for pem, at in self._wanted_ms.items() if pem not in wanted and now < at + GRACE_MS]
         self._wanted_ms = dict(former[:_FORMER_MAX]) | dict.fromkeys(sorted(wanted), now)
@@ -114,8 +114,8 @@ class TrustedAuthorities:
                 if self._written != self._known.saved and node.members.protocol >= Desks.first_protocol:
                     self._files.keep_desks(self._known.saved)
                     self._written = self._known.saved
-            except QuorateError as fault:
-                node.fault_log.note(node.node_id, fault)
+            except QuorateError as error:
+                node.fault_log.note(node.node_id, error)
             await asyncio.sleep(FOLLOW_S)
 
     async def catch_up(self) -> None:
@@ -123,15 +123,15 @@ class TrustedAuthorities:
         membership changes comes from a single endpoint. If it were too high, the ledger would never override the
         list."""
         node = self._node
-        ask_ledger = partial(node.part(LedgerClient).holdings, node.genesis.joining.treasury)
+        query_ledger = partial(node.part(LedgerClient).holdings, node.genesis.joining.treasury)
         while self._known.is_ahead:
             known = node.members.known
             with contextlib.suppress(QuorateError):
-                await ask_ledger()
+                await query_ledger()
                 await asyncio.sleep(CAUGHT_UP_S)
-                await ask_ledger()
+                await query_ledger()
                 if node.members.known == known:
-                    self._known.saved, self._told = self._known.of_ledger(), ()
+                    self._known.saved, self._reported = self._known.of_ledger(), ()
             await asyncio.sleep(FOLLOW_S)
 
     async def keep_asking(self) -> None:
@@ -142,12 +142,14 @@ class TrustedAuthorities:
                 await self.ask_desks()
                 pause_s, cut_off_ms = min(2 * pause_s, ASK_S_MAX), self._node.now()
             elif self._node.now() > cut_off_ms + GRACE_MS:
-                pause_s, self._told = ASK_S_MIN, ()
+                pause_s, self._reported = ASK_S_MIN, ()
 
     def _is_cut_off(self) -> bool:
         node = self._node
-        there = node.peers() | {node.node_id}
-        return not node.validator_history.newest.carried_by(there) or there.isdisjoint(node.members.heard_governors)
+        reachable = node.peers() | {node.node_id}
+        return not node.validator_history.newest.carried_by(reachable) or reachable.isdisjoint(
+            node.members.heard_governors
+        )
 
     async def ask_desks(self) -> None:
         """Query the governors' endpoints, and accept each governor that at least half of the responses list. A single
@@ -158,15 +160,15 @@ class TrustedAuthorities:
         lists = [answers[account] for account in sorted({one.account for one in governors}.intersection(answers))]
         lists = [one for one in lists if one.known >= self._known.saved.known]
         votes = Counter(governor for one in lists for governor in dict.fromkeys(one.governors))
-        self._told = tuple(governor for governor, count in votes.items() if 2 * count >= len(lists))
+        self._reported = tuple(governor for governor, count in votes.items() if 2 * count >= len(lists))
 
     async def _ask(self, address: str) -> tuple[bytes, Desks] | None:
-        node, ask = self._node, partial(self.call, address, None)
+        node, call = self._node, partial(self.call, address, None)
         try:
             async with asyncio.timeout(CONNECT_S):
-                told = await ask_for_desks(ask, node.network, node.identity, node.ports.clock.now_ms())
-        except (QuorateError, TimeoutError) as fault:
-            if isinstance(fault, NotAMember):
-                log.warning("the admission endpoint at %s responded: %s", address, fault)
+                response = await ask_for_desks(call, node.network, node.identity, node.ports.clock.now_ms())
+        except (QuorateError, TimeoutError) as error:
+            if isinstance(error, NotAMember):
+                log.warning("the admission endpoint at %s responded: %s", address, error)
             return None
-        return node_id(told.bundle), told.desks
+        return node_id(response.bundle), response.desks

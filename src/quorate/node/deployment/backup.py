@@ -57,15 +57,15 @@ from quorate.node.wiring import backup_tools
 STORE, CONFIG, GENESIS = "node/store.db", "node/config.json", "network.cbor"
 SEQUENCER_KEY = "sequencer/identity.key"
 _ANCHOR = re.compile(r"agents/[^/]+/anchors/.*")
-_PAPERS, _SEAT = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")
-_NEEDED = (GENESIS, "authority.pem", *(f"node/{name}" for name in _PAPERS))
-_OF_NETWORK = (GENESIS, "authority.pem", "artefact.key", "validator")
+_BASE_FILES, _VALIDATOR_KEYS = ("config.json", "identity.key", "tls.pem", "tls.key"), ("consensus.key", "draw.key")
+_NEEDED = (GENESIS, "authority.pem", *(f"node/{name}" for name in _BASE_FILES))
+_NETWORK_FILES = (GENESIS, "authority.pem", "artefact.key", "validator")
 _OR_RECOVER = "; if the server's disk is lost, you need a recovery file and quorate network recover"
 _NEEDED_BY = {
     "provider": (STORE, "node/seal.key", "artefact.key"),
     "requester": (STORE, "client/identity.key"),
     "authority": (),
-    "validator": tuple(f"node/{name}" for name in _SEAT),
+    "validator": tuple(f"node/{name}" for name in _VALIDATOR_KEYS),
 }
 
 
@@ -97,7 +97,7 @@ def write_backup_with(home: Path, target: Path, further: tuple[str, ...]) -> Bac
     """Write a backup that also includes the files `further`, whose paths are relative to `home`."""
     require_local(target, "file")
     load_genesis(home)
-    roles, tools = _roles(home), backup_tools()
+    roles, tools = _load_roles(home), backup_tools()
     if "validator" not in roles and not (home / STORE).exists():
         raise WorldError(
             f"{home / STORE} is missing", field="store", fix="run quorate node start, then run the backup again"
@@ -109,14 +109,14 @@ def write_backup_with(home: Path, target: Path, further: tuple[str, ...]) -> Bac
             tempfile.TemporaryDirectory(prefix=".backup-", dir=target.parent) as folder,
             open_private_replacement(target, draft=Path(folder, "backup")) as out,
         ):
-            usual = _files(home, Path(folder, "copy"), has_ledger="validator" in roles)
+            usual = _collect_files(home, Path(folder, "copy"), has_ledger="validator" in roles)
             files = tools.write_archive(out, chain(usual, ((name, home / name) for name in further)))
-    except OSError as fault:
-        raise world_error(fault, target, "writing") from None
-    return _described(home, files, target)
+    except OSError as error:
+        raise world_error(error, target, "writing") from None
+    return _describe_backup(home, files, target)
 
 
-def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, Path]]:
+def _collect_files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, Path]]:
     """Yield the archive name and source path of each file. The path `copy` is reused for every generated file.
 
     The order keeps the backup consistent while processes write: an agent's anchors refer to entries in its store, the
@@ -129,7 +129,7 @@ def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, P
         if not (name == STORE and has_ledger):
             backup_tools().copy_store(home / name, copy)
             if name == STORE:
-                asyncio.run(_mark(copy))
+                asyncio.run(_mark_as_backup(copy))
             yield name, copy
     for name in kept_files(home):
         if name == NODE_KEY:  # stored unsealed, because a backup must work without this machine's TPM
@@ -139,7 +139,7 @@ def _files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, P
             yield name, home / name
 
 
-def _roles(home: Path) -> tuple[str, ...]:
+def _load_roles(home: Path) -> tuple[str, ...]:
     """Return the roles of the `node` process. Raise PolicyRefused if it cannot be restored safely from a backup."""
     roles = load_config(home / CONFIG).roles
     if is_local(str(home)):
@@ -156,7 +156,7 @@ def _roles(home: Path) -> tuple[str, ...]:
 
 def kept_apart(home: Path) -> tuple[str, ...]:
     """Return the names of the files that a restore of this node needs but that backups omit."""
-    if "authority" not in _roles(home):
+    if "authority" not in _load_roles(home):
         return ()
     has_sequencer = _is_founder(home) and not load_genesis(home).validators
     return ("authority.key", "sequencer") if has_sequencer else ("authority.key",)
@@ -167,12 +167,12 @@ def _is_founder(home: Path) -> bool:
     return identity_under(home).node_id in (rule.authority, *rule.governors)
 
 
-def _described(home: Path, files: int, file: Path) -> Backup:
+def _describe_backup(home: Path, files: int, file: Path) -> Backup:
     node, network = identity_under(home).node_id.hex(), load_genesis(home).name
     return Backup(node, network, files, file.stat().st_size, kept_apart(home), any(home.glob("*/consensus.key")))
 
 
-async def _mark(path: Path) -> None:
+async def _mark_as_backup(path: Path) -> None:
     store = backup_tools().open_store(path)
     try:
         await store.save(BACKUP_MARKS)
@@ -199,9 +199,9 @@ def restore_backup(home: Path, source: Path, listen: str | None = None, *, old_n
         _require_no_node(home)
         files = unpack_backup(file, folder)
         require_stopped(folder, is_promised=old_node_is_gone)
-        _require_rest(folder, home)
-        _place(folder, listen)
-    return _described(home, files, source)
+        _check_target_home(folder, home)
+        _adapt_configs(folder, listen)
+    return _describe_backup(home, files, source)
 
 
 @contextlib.contextmanager
@@ -212,8 +212,8 @@ def staging_home(home: Path, source: Path) -> Iterator[tuple[IO[bytes], Path]]:
         with alone(home), source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as name:
             yield file, Path(name)
             _move_in(Path(name), home)
-    except OSError as fault:
-        raise world_error(fault, source, "restoring") from None
+    except OSError as error:
+        raise world_error(error, source, "restoring") from None
     finally:
         if is_new:
             with contextlib.suppress(OSError):
@@ -233,7 +233,7 @@ def unpack_backup(file: IO[bytes], folder: Path, names: re.Pattern[str] = KEPT) 
     files = backup_tools().read_archive(file, folder, names)
     _require_files(folder, _NEEDED)
     convert(folder)
-    _check(folder)
+    _check_startable(folder)
     return files
 
 
@@ -291,7 +291,7 @@ def _require_no_node(home: Path) -> None:
         )
 
 
-def _require_rest(folder: Path, home: Path) -> None:
+def _check_target_home(folder: Path, home: Path) -> None:
     """Raise unless `home` is a valid target for the backup in `folder`. For a governor, it must hold the files that
     backups omit. For any other node, it must not contain a network."""
     apart = kept_apart(folder)
@@ -332,21 +332,21 @@ async def _knows_other_validators(folder: Path) -> bool:
     return not set(history.newest.accounts) <= set(history.of(0).accounts)
 
 
-def _place(folder: Path, listen: str | None) -> None:
+def _adapt_configs(folder: Path, listen: str | None) -> None:
     config = replace(load_config(folder / CONFIG), home=str(folder))  # the real home is set at the next start
-    has_desk = "authority" in config.roles
+    is_governor = "authority" in config.roles
     if listen is not None:
-        if has_desk or not (config.listen or config.listen_is_chosen):
+        if is_governor or not (config.listen or config.listen_is_chosen):
             why = (
                 "the address cannot change, because members connect to this governor at its old address"
-                if has_desk
+                if is_governor
                 else "this node only makes outgoing connections, so it has no address to listen on"
             )
             raise InvalidField(why, field="listen", fix="omit --listen")
         engine = config.engine_listen and str(in_a_row(listen, 2)[1])
         config = replace(config, listen=listen, listen_is_chosen=False, engine_listen=engine)
         save_config(config)
-    fix = "give this machine the old node's address" if has_desk else "restore with --listen HOST:PORT"
+    fix = "give this machine the old node's address" if is_governor else "restore with --listen HOST:PORT"
     for address in () if config.listen_is_chosen else filter(None, (config.listen, config.engine_listen)):
         require_free(address, fix)
     for key in folder.glob("*/consensus.key"):
@@ -354,23 +354,23 @@ def _place(folder: Path, listen: str | None) -> None:
         save_config(replace(validator, home=str(folder), name=key.parent.name, engine_program=engine_for(key)))
 
 
-def _check(folder: Path) -> None:
+def _check_startable(folder: Path) -> None:
     """Raise unless a node can start from these files."""
     try:
         identity_under(folder)
         genesis, config = load_genesis(folder), load_config(folder / CONFIG)
     except OtherVersion:
         raise
-    except (UserError, PeerError) as fault:
-        raise bad_backup(f"the backup's {fault.field} cannot be read") from None
+    except (UserError, PeerError) as error:
+        raise bad_backup(f"the backup's {error.field} cannot be read") from None
     if config.name != "node":
         raise bad_backup("the backup's configuration refers to another directory")
-    for role in _roles(folder):
+    for role in _load_roles(folder):
         _require_files(folder, _NEEDED_BY[role])
     if "authority" in config.roles and genesis.validators and _is_founder(folder):
-        _require_files(folder, tuple(f"validator/{name}" for name in (*_PAPERS, *_SEAT)))
+        _require_files(folder, tuple(f"validator/{name}" for name in (*_BASE_FILES, *_VALIDATOR_KEYS)))
     if (folder / STORE).exists():
-        asyncio.run(_mark(folder / STORE))  # this also checks the version of the store
+        asyncio.run(_mark_as_backup(folder / STORE))  # this also checks the version of the store
 
 
 def _require_files(folder: Path, names: tuple[str, ...]) -> None:
@@ -393,8 +393,8 @@ def _missing(folder: Path, home: Path) -> Iterator[Path]:
     """Yield the restored paths to move into `home`. Existing validators, agents and rules stay, as they may be
     newer."""
     for path in folder.iterdir():
-        there = home / path.name
-        if not os.path.lexists(there) or (path.name in _OF_NETWORK and not (home / GENESIS).exists()):
+        existing = home / path.name
+        if not os.path.lexists(existing) or (path.name in _NETWORK_FILES and not (home / GENESIS).exists()):
             yield path
-        elif path.is_dir() and path.name not in _OF_NETWORK:
-            yield from (inner for inner in path.iterdir() if not os.path.lexists(there / inner.name))
+        elif path.is_dir() and path.name not in _NETWORK_FILES:
+            yield from (inner for inner in path.iterdir() if not os.path.lexists(existing / inner.name))

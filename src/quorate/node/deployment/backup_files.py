@@ -37,9 +37,9 @@ KEPT = re.compile(rf"(?!({'|'.join((*DISPOSABLE, *KEPT_APART))})(/|\Z))(?!(.*/)?
 """Matches the path of a file or directory that is backed up. No component of such a path is empty, `.` or `..`."""
 
 
-def kept_files(home: Path, inside: str = "", above: tuple[str, ...] = ()) -> Iterator[str]:
+def kept_files(home: Path, inside: str = "", ancestors: tuple[str, ...] = ()) -> Iterator[str]:
     """Yield the relative paths of the files to back up. Follow symlinks, as a directory may be on another disk."""
-    if (real := os.path.realpath(home / inside)) in above:
+    if (real := os.path.realpath(home / inside)) in ancestors:
         return
     with contextlib.suppress(FileNotFoundError), os.scandir(home / inside) as found:  # it may just have been removed
         for entry in found:
@@ -52,7 +52,7 @@ def kept_files(home: Path, inside: str = "", above: tuple[str, ...] = ()) -> Ite
                     fix="rename the file",
                 )
             if entry.is_dir():
-                yield from kept_files(home, f"{name}/", (*above, real))
+                yield from kept_files(home, f"{name}/", (*ancestors, real))
             elif entry.is_file():
                 yield name
 

@@ -39,24 +39,24 @@ class BackupStore:
         return [self._view(path) for path in self._files()]
 
     async def write(self) -> BackupView:
-        return await asyncio.to_thread(self._alone, self._write)
+        return await asyncio.to_thread(self._run_locked, self._write)
 
     async def check(self, name: str) -> BackupView:
-        return await asyncio.to_thread(self._alone, partial(self._check, self._named(name)))
+        return await asyncio.to_thread(self._run_locked, partial(self._check, self._find_backup(name)))
 
     async def restore(self, name: str) -> BackupView:
         """Stage the named backup and restart the node. Return a new backup of the current state, for undoing this."""
-        path, loop = self._named(name), asyncio.get_running_loop()
+        path, loop = self._find_backup(name), asyncio.get_running_loop()
         self._require_idle()
         stop_soon = partial(loop.call_soon_threadsafe, loop.call_later, ANSWER_S, self._stop)
-        return await asyncio.to_thread(self._alone, partial(self._restore, path, stop_soon))
+        return await asyncio.to_thread(self._run_locked, partial(self._restore, path, stop_soon))
 
     def _require_idle(self) -> None:
         service, jobs = self._node.drain, sum(role.count_active_jobs() for role in self._node.roles)
         if service.wish == "serving" or jobs:
-            said = f"this node is {service.state} and has {jobs} {'job' if jobs == 1 else 'jobs'} in progress"
+            message = f"this node is {service.state} and has {jobs} {'job' if jobs == 1 else 'jobs'} in progress"
             raise JobsUnderWay(
-                said, field="node", limit="a drained node without jobs", fix="run quorate node drain --wait"
+                message, field="node", limit="a drained node without jobs", fix="run quorate node drain --wait"
             )
 
     def _restore(self, path: Path, stop_soon: Callable[[], object]) -> Path:
@@ -70,7 +70,7 @@ class BackupStore:
         stop_soon()
         return present
 
-    def _named(self, name: str) -> Path:
+    def _find_backup(self, name: str) -> Path:
         for path in self._files():
             if path.stem == name:
                 return path
@@ -81,7 +81,7 @@ class BackupStore:
     def _files(self) -> list[Path]:
         return sorted(self._folder.glob("*.zip"), reverse=True)
 
-    def _alone(self, work: Callable[[], Path]) -> BackupView:
+    def _run_locked(self, work: Callable[[], Path]) -> BackupView:
         """Run `work` under the lock. The worker thread holds the lock, as it keeps running if its caller is
         cancelled."""
         if not self._busy.acquire(blocking=False):
@@ -93,8 +93,8 @@ class BackupStore:
             )
         try:
             return self._view(work())
-        except OSError as fault:
-            raise world_error(fault, self._folder, "writing") from None
+        except OSError as error:
+            raise world_error(error, self._folder, "writing") from None
         finally:
             self._busy.release()
 

@@ -65,31 +65,31 @@ def promised_per_mille(percent: float) -> int:
     return round(10 * percent)
 
 
-def checked_switches(home: Path, asked: Switches, *, was_up: bool) -> Switches:
+def checked_switches(home: Path, requested: Switches, *, was_up: bool) -> Switches:
     """Validate the switches and fill in `keep_days`. Raise NetworkRunning if the network runs with other settings."""
     for field, what in (("containers", "them"), ("sim_enclave", "it")) if was_up else ():
-        wanted, word = getattr(asked, field), field.replace("_", "-")
+        wanted, word = getattr(requested, field), field.replace("_", "-")
         configs = (load_config(home / name / "config.json") for name in process_names(home))
         if wanted is not None and any(getattr(one, field) != wanted for one in configs if "provider" in one.roles):
             state, option = ("without", f"--{word}") if wanted else ("with", f"--no-{word}")
             fix = f"run {stop_command(home)}, then {start_command(home)} {option}"
             raise NetworkRunning(f"the network under {home} is already running {state} {what}", field=word, fix=fix)
-    if was_up and asked.uptime_per_mille not in (None, load_config(home / "node" / "config.json").uptime_per_mille):
+    if was_up and requested.uptime_per_mille not in (None, load_config(home / "node" / "config.json").uptime_per_mille):
         fix = f"run {stop_command(home)}, then run the same command again"
         raise NetworkRunning(
             f"the network under {home} is already running with another uptime promise", field="uptime", fix=fix
         )
-    if asked.caps != NO_CAPS and (home / "network.cbor").exists():
-        _check_caps(home, asked.caps, was_up=was_up)
-    if asked.door and not was_up:
-        check_listener(asked.door)
+    if requested.caps != NO_CAPS and (home / "network.cbor").exists():
+        _check_caps(home, requested.caps, was_up=was_up)
+    if requested.door and not was_up:
+        check_listener(requested.door)
     for field in OF_THE_NODE if was_up else ():
-        if getattr(asked, field) not in (None, getattr(load_config(home / "node" / "config.json"), field)):
+        if getattr(requested, field) not in (None, getattr(load_config(home / "node" / "config.json"), field)):
             fix, word = f"run {stop_command(home)}, then run the same command again", field.replace("_", "-")
             raise NetworkRunning(
                 f"the network under {home} is already running without this setting", field=word, fix=fix
             )
-    return asked._replace(keep_days=_keep_days(home, asked.keep_days, was_up=was_up))
+    return requested._replace(keep_days=_keep_days(home, requested.keep_days, was_up=was_up))
 
 
 def _check_caps(home: Path, caps: NodeCaps, *, was_up: bool) -> None:
@@ -103,22 +103,25 @@ def _check_caps(home: Path, caps: NodeCaps, *, was_up: bool) -> None:
         )
 
 
-def _keep_days(home: Path, asked: int | None, *, was_up: bool) -> int:
+def _keep_days(home: Path, requested: int | None, *, was_up: bool) -> int:
     """Return the requested retention in days, or else the previous one, so that omitting the option deletes nothing."""
-    if asked is not None and not 0 <= asked <= KEEP_DAYS_MAX:
+    if requested is not None and not 0 <= requested <= KEEP_DAYS_MAX:
         limit = f"0 to {KEEP_DAYS_MAX} days"
         raise InvalidField(
-            f"results cannot be kept for {asked} days", field="keep", limit=limit, fix="choose a number in this range"
+            f"results cannot be kept for {requested} days",
+            field="keep",
+            limit=limit,
+            fix="choose a number in this range",
         )
-    if asked is not None and not was_up:
-        return asked
+    if requested is not None and not was_up:
+        return requested
     path = home / "node" / "config.json"
     before = load_config(path).keep_days if path.exists() else 0
-    if asked not in (None, before):
+    if requested not in (None, before):
         raise NetworkRunning(
-            f"the network under {home} is already running with --keep {before}, not {asked}",
+            f"the network under {home} is already running with --keep {before}, not {requested}",
             field="keep",
-            fix=f"run {stop_command(home)}, then {start_command(home)} --keep {asked}",
+            fix=f"run {stop_command(home)}, then {start_command(home)} --keep {requested}",
         )
     return before
 
@@ -136,9 +139,9 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
     caps = changed.pop("caps")
     own = {name: changed.pop(name) for name in OF_THE_NODE if name in changed}
     if is_local(str(home)):
-        placed = _on_loopback(home)
+        placed = _load_local_configs(home)
     else:
-        placed = [_placed(home / name / "config.json") for name in process_names(home)]
+        placed = [_load_with_addresses(home / name / "config.json") for name in process_names(home)]
     configs = [replace(config, home=str(home), **changed) for config in caps.given_to(placed)]
     configs = [replace(config, **own) if config.name == "node" else config for config in configs]
     require_provider(switches.uptime_per_mille, [role for config in configs for role in config.roles])
@@ -180,7 +183,7 @@ def linked(configs: Sequence[NodeConfig], desk: str, listens: Sequence[str], dia
     ]
 
 
-def _on_loopback(home: Path) -> list[NodeConfig]:
+def _load_local_configs(home: Path) -> list[NodeConfig]:
     """Return the configurations of a local network. Each port is reused unless another program has taken it."""
     names, configs = process_names(home), []
     for name in names:
@@ -188,11 +191,11 @@ def _on_loopback(home: Path) -> list[NodeConfig]:
         first = replace(first_config(home, name, len(names) - 2), sim_enclave=name.startswith("provider"))
         config = load_config(path) if path.exists() else first
         configs.append(replace(config, name=name, providers_here=len(names) - 2))
-    desk, *listens = kept_or_free(LOOPBACK, [configs[0].desk, *(config.listen for config in configs)])
-    return linked(configs, desk, listens, listens)
+    endpoint, *listens = kept_or_free(LOOPBACK, [configs[0].desk, *(config.listen for config in configs)])
+    return linked(configs, endpoint, listens, listens)
 
 
-def _placed(path: Path) -> NodeConfig:
+def _load_with_addresses(path: Path) -> NodeConfig:
     config = load_config(path)
     if config.one_port and not (config.hub and (path.parent.parent / "authority.key").exists()):
         message = "only a hub with an admission endpoint can share its port"
@@ -203,7 +206,7 @@ def _placed(path: Path) -> NodeConfig:
             return replace(config, listen=listen)
         listen, engine = kept_or_free(parse_endpoint(listen, "listen").host, [listen, config.engine_listen])
         return replace(config, listen=listen, engine_listen=engine)
-    desk = (config.desk_listen or config.desk) if "authority" in config.roles else ""
-    for address in filter(None, (config.listen, desk, config.engine_listen)):
+    endpoint = (config.desk_listen or config.desk) if "authority" in config.roles else ""
+    for address in filter(None, (config.listen, endpoint, config.engine_listen)):
         require_free(address, f"change the address in {path}")
     return config

@@ -91,15 +91,15 @@ def uninterrupted() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    came: list[int] = []
+    received: list[int] = []
     numbers = (signal.SIGINT, signal.SIGTERM)
-    before = {number: signal.signal(number, lambda number, _: came.append(number)) for number in numbers}
+    before = {number: signal.signal(number, lambda number, _: received.append(number)) for number in numbers}
     try:
         yield
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-    for late in came:
+    for late in received:
         signal.raise_signal(late)
 
 
@@ -122,11 +122,11 @@ def alone(home: Path) -> Iterator[None]:
             os.close(descriptor)
 
 
-def _unsaid(line: str) -> None:
+def _discard(line: str) -> None:
     """Discard a progress message. This is the default for non-interactive callers."""
 
 
-def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> bool:
+def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _discard) -> bool:
     """Start the deployment, and return whether it was already running. Wait until its node responds and, in a local
     network, has an offer from each provider. On failure or interruption, stop the processes that this call started."""
     load_genesis(home)
@@ -144,7 +144,7 @@ def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None]
     return was_up
 
 
-def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _unsaid) -> NoReturn:
+def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _discard) -> NoReturn:
     """Replace this process with the deployment's supervisor, which stops the deployment when it is terminated."""
     load_genesis(home)
     with alone(home):
@@ -158,7 +158,7 @@ def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], 
     os.execve(sys.executable, [sys.executable, *SUPERVISOR_ENTRY, str(home), "--foreground"], build_environment(home))
 
 
-def prepare(home: Path, switches: Switches, say: Callable[[str], None] = _unsaid) -> None:
+def prepare(home: Path, switches: Switches, say: Callable[[str], None] = _discard) -> None:
     """Migrate the home and write each process's configuration and record. If it is running, only check the switches."""
     was_up = is_up(home)
     with disk_errors(home):
@@ -240,22 +240,22 @@ def _failed_start(home: Path, name: str, end: ProcessEnd) -> QuorateError:
 
 def await_service(home: Path, progress: Callable[[str], None], patience_s: float = START_TIMEOUT_S) -> NodeView:
     """Wait until the started node is operational. If this raises, the node keeps running and retrying."""
-    began, said = time.monotonic(), ""
+    began, reported = time.monotonic(), ""
     while True:
         view, waited_s = node_view(home), time.monotonic() - began
-        trouble = trouble_of(home, view, is_starting=True)
+        error = trouble_of(home, view, is_starting=True)
         # Running members confirm the ledger's clock within seconds, so a clock error gets a shorter wait.
-        until_s = min(patience_s, CLOCKS_S) if isinstance(trouble, ClockSkew) else patience_s
-        if trouble and (isinstance(trouble, NotAMember | OtherVersion) or waited_s > until_s):
-            raise trouble
+        until_s = min(patience_s, CLOCKS_S) if isinstance(error, ClockSkew) else patience_s
+        if error and (isinstance(error, NotAMember | OtherVersion) or waited_s > until_s):
+            raise error
         if view and view.waits_for == NO_STAKE:  # waiting would not provide a stake
             return view
         # Some providers may be offline for a long time, so wait only briefly for their offers.
-        if view and not trouble and (not view.offers_missing or waited_s > QUIET_S):
+        if view and not error and (not view.offers_missing or waited_s > QUIET_S):
             return view
-        if view and waited_s > QUIET_S and view.waits_for not in ("", said) and not isinstance(trouble, ClockSkew):
-            said = view.waits_for
-            progress(f"waiting for {said}")
+        if view and waited_s > QUIET_S and view.waits_for not in ("", reported) and not isinstance(error, ClockSkew):
+            reported = view.waits_for
+            progress(f"waiting for {reported}")
         time.sleep(0.05)
 
 
@@ -358,18 +358,18 @@ def node_view(home: Path) -> NodeView | None:
     return from_plain(found, NodeView) if found else None
 
 
-def _asked(api_socket: Path, path: str, patience_s: float = 2) -> dict[str, Any]:
+def _asked(api_socket: Path, path: str, timeout_s: float = 2) -> dict[str, Any]:
     import http.client
 
     with contextlib.suppress(OSError, ValueError, http.client.HTTPException), socket.socket(socket.AF_UNIX) as plain:
-        plain.settimeout(patience_s)
+        plain.settimeout(timeout_s)
         plain.connect(str(api_socket))
         connection = http.client.HTTPConnection("localhost")
         connection.sock = plain
         connection.request("GET", path)
-        answer = connection.getresponse()
-        found = json.loads(answer.read())
-        return found if answer.status == 200 and isinstance(found, dict) else {}
+        response = connection.getresponse()
+        found = json.loads(response.read())
+        return found if response.status == 200 and isinstance(found, dict) else {}
     return {}
 
 
@@ -443,10 +443,10 @@ def remove_deployment(home: Path) -> None:
 def disk_errors(home: Path) -> Iterator[None]:
     try:
         yield
-    except OSError as fault:
-        kind = DiskFull if fault.errno in DISK_FULL_CODES else WorldError
+    except OSError as error:
+        kind = DiskFull if error.errno in DISK_FULL_CODES else WorldError
         raise kind(
-            f"the home directory {home} cannot be used: {fault.strerror}",
+            f"the home directory {home} cannot be used: {error.strerror}",
             field="QUORATE_HOME",
             fix="choose a directory that you can write to",
         ) from None
