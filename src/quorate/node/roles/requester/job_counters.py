@@ -1,4 +1,4 @@
-"""Counts settled jobs: a row for each minute of the last day and each hour of 90 days, by account and for all."""
+"""Statistics of settled jobs, per account and in total, by minute for one day and by hour for 90 days."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ _READ_AT_ONCE = 64
 
 
 class Sums(msgspec.Struct, array_like=True):
-    """`counted` is by the fields of `PeriodCount`. `took_ms` says how many jobs took each rounded time."""
+    """The totals of one period. `counted` maps field names of `PeriodCount` to their values. `took_ms` is a histogram:
+    it maps a duration, rounded to two digits, to the number of jobs that completed in that time."""
 
     counted: dict[str, int] = {}
     took_ms: dict[int, int] = {}
@@ -56,7 +57,7 @@ def sums_of(state: JobState) -> Sums:
 
 
 def add_to_counts(expiry_index: ExpiryIndex, account: bytes, more: Sums, now_ms: int) -> None:
-    """The rows go into the save that settles the job, so a crash counts it once."""
+    """Add `more` to the counters. They are saved together with the settled job, so a crash cannot count it twice."""
     for per, period_ms in PERIOD_MS.items():
         for whose in (account, _ALL):
             name = f"count_{per}", whose + (now_ms // period_ms).to_bytes(4)
@@ -69,12 +70,12 @@ def add_to_counts(expiry_index: ExpiryIndex, account: bytes, more: Sums, now_ms:
 
 
 def count_restored(expiry_index: ExpiryIndex, state: JobState) -> None:
-    """Count a job that has come back from a copy, in the period in which it was settled."""
+    """Count a job that was restored from a backup copy, in the period in which it was settled."""
     add_to_counts(expiry_index, state.job.signer, sums_of(state), _settled_ms(state))
 
 
 def uncount(expiry_index: ExpiryIndex, state: JobState) -> None:
-    """Take back the count of a job whose state is replaced by that of a copy, so that it is counted only once."""
+    """Subtract a job from the counters when a backup copy replaces its state, so that it is counted only once."""
     for per, period_ms in PERIOD_MS.items():
         for whose in (state.job.signer, _ALL):
             name = f"count_{per}", whose + (_settled_ms(state) // period_ms).to_bytes(4)
@@ -85,14 +86,14 @@ def uncount(expiry_index: ExpiryIndex, state: JobState) -> None:
 
 
 def _settled_ms(state: JobState) -> int:
-    """A job that the ledger has forgotten has no time of settlement, but its last note says when it was given up."""
+    """Return the time of settlement. If the ledger has forgotten the job, use the time of its last note instead."""
     return max(state.ended_ms, state.settled_ms, *(note.time_ms for note in state.notes))
 
 
 async def counted(
     expiry_index: ExpiryIndex, accounts: Accounts, per: Period, last: int, now_ms: int, lost: Iterable[LostJob] = ()
 ) -> tuple[tuple[PeriodCount, ...], PeriodCount]:
-    """The `last` periods, and their total."""
+    """Return the counts of each of the `last` periods, and their total."""
     period_ms = PERIOD_MS[per]
     total = Sums()
     found = defaultdict[int, Sums](Sums)
@@ -108,7 +109,7 @@ async def counted(
             total.add(sums)
             if read % _READ_AT_ONCE == 0:
                 await asyncio.sleep(0)
-    for job in lost:  # They are in no row, because each may still come back from a copy.
+    for job in lost:  # No stored counter includes lost jobs, because they may still be restored from a backup.
         if first <= (number := job.settled_ms // period_ms) < first + last:
             sums = Sums({"jobs": 1, "failed": 1, "paid_micro": job.paid_micro})
             found[number].add(sums)

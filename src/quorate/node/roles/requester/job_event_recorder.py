@@ -1,5 +1,5 @@
-"""Notes each change of a job for those who watch: in the feed and, once it is settled, in the list, the counts, the
-metrics and its trace."""
+"""Records each change of a job in the event feed. When the job is settled, also updates the job list, the counters and
+the metrics, and records the job's trace."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ class JobEventRecorder:
         self._node = node
         self._outlines: dict[bytes, tuple[object, ...]] = {}
         self.feed = Feed(node.expiry_index, node.ports.clock)
-        # Prometheus sees no rise in a series that begins with its first count.
+        # Start each series at zero, because Prometheus would otherwise miss its first increase.
         node.telemetry.count("quorate_streams", by=0)
         for ending in ENDINGS:
             node.telemetry.count("quorate_jobs_total", ending, by=0)
 
     def changed(self, state: JobState, turn: Turn) -> None:
-        """A settled job never changes again."""
+        """Record the state if it has visibly changed. A settled job never changes again, so it is counted only once."""
         if (outline := _outline(state)) == self._outlines.get(state.job_id):
             return
         turn.put(self._outlines, state.job_id, outline)
@@ -57,7 +57,10 @@ class JobEventRecorder:
 
 
 def _outline(state: JobState) -> tuple[object, ...]:
-    """What the view of a job depends on. Repeated matches and probes change only clocks, and must wake nobody."""
+    """Return the fields that the job's view depends on.
+
+    Repeated match attempts and probes change only timers, which are left out so that no reader is woken for them.
+    """
     slots = state.current.slots if state.rounds else ()
     members = [(slot.started_ms, slot.committed_ms, slot.opened_ms, slot.gone) for slot in slots]
     return state.stage, state.ended_ms, state.error, state.detail, len(state.wraps), state.notes, members

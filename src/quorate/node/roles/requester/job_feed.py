@@ -1,8 +1,8 @@
-"""The changes of jobs in one order, for streams of events.
+"""An ordered feed of job changes, from which event streams are served.
 
-Each change gets a mark, which grows with the clock. Only the newest mark of a job is kept: in memory while it is open,
-and in a row once it is settled. A reader has only its cursor, so a slow one costs nothing. After a restart all open
-jobs get new marks, so no reader misses anything.
+Each change gets a *mark*, a sequence number derived from the clock. Only a job's newest mark is kept: in memory while
+the job is open, and in the database once it is settled. A reader's only state is its cursor, so a slow reader costs
+nothing. After a restart all open jobs get new marks, so no reader misses a change.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Feed:
         turn.after.append(partial(self._saved, mark))
 
     def _saved(self, mark: int) -> None:
-        """Turns are saved in order, but the work after their saves may come in any order."""
+        """Publish the changes up to `mark`. Saves happen in order, but their callbacks may run in any order."""
         while self._unsaved and next(iter(self._unsaved)) <= mark:
             self._shown, state = self._unsaved.popitem(last=False)
             self._open.pop(state.job_id, None)
@@ -64,7 +64,7 @@ class Feed:
                     reader.set()
 
     def present(self) -> int:
-        """The mark up to which readers can see all changes. It also moves with the clock."""
+        """Return the mark up to which readers can see all changes. It also advances with the clock."""
         if not self._unsaved:
             self._shown = self._given = max(self._given, self._by_clock())
         return self._shown
@@ -73,7 +73,7 @@ class Feed:
         return self._by_clock() - FEED_DAYS * DAY_MS * MARKS_PER_MS <= mark <= self.present()
 
     def after(self, cursor: int, accounts: Accounts) -> tuple[list[tuple[int, JobId]], int]:
-        """A portion of the changes that follow `cursor`, and the mark up to which it is complete."""
+        """Return the next batch of changes after `cursor`, and the mark up to which the batch is complete."""
         rows = self._expiry_index.rows.store.scan(_SETTLED, after=cursor.to_bytes(8), limit=PORTION)
         found = [(int.from_bytes(key), JobId(row[:DIGEST_BYTES]), row[DIGEST_BYTES:]) for key, row in rows]
         newer = takewhile(lambda entry: entry[0] > cursor, reversed(self._open.values()))
@@ -87,11 +87,11 @@ class Feed:
         return self._shown > cursor
 
     def open_state(self, job: JobId) -> JobState | None:
-        """The state of an open job after the last turn that is saved."""
+        """Return the last saved state of an open job, or None if the job is not open."""
         return self._open[job][1] if job in self._open else None
 
     async def next_change(self, topics: Collection[bytes], timeout_s: float) -> bool:
-        """Waits for a change of these jobs or accounts. Returns whether one came."""
+        """Wait for a change to one of the jobs or accounts in `topics`. Return False on a timeout."""
         woken = asyncio.Event()
         for topic in topics:
             self._readers.setdefault(topic, set()).add(woken)

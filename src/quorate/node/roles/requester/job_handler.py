@@ -1,5 +1,4 @@
-"""Does what users ask of a requester's node. The endpoints in `api/endpoints/` call it, once they have checked who
-asks."""
+"""Handles user requests at a requester's node. The endpoints in `api/endpoints/` authorize the caller first."""
 
 from __future__ import annotations
 
@@ -51,14 +50,14 @@ from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 CANCEL_MS = 60_000
-"""The longest that a cancellation waits for the guests to end."""
+"""The longest time that a cancellation waits for the job's guests to end."""
 CHECKED_AT_ONCE = 32
-"""How many submitted jobs are checked before the node does something else. A private job takes 2 ms, and one submission
+"""The number of submitted jobs to validate before yielding to other tasks. A private job takes 2 ms, and one submission
 may have thousands."""
 
 
 class JobHandler:
-    """The handler of one requester's role. When it acknowledges something, that is already on disk."""
+    """The request handler of the requester role. It acknowledges a change only after the change is on disk."""
 
     def __init__(
         self, requester: Requester, granted: Callable[[Caller, bytes], tuple[bytes, ...]], granted_data: GrantedSpaces
@@ -82,16 +81,19 @@ class JobHandler:
         return self._node.ports.blobs
 
     def require_room(self) -> None:
-        """Raises DiskFull while the node or the ledger takes no new work. Work for a channel needs no ledger."""
+        """Raise DiskFull while the node or the ledger accepts no new work. With a payment channel, ignore the
+        ledger."""
         self._node.require_room(ledger=not self._requester.paying.machines.live)
 
     # Submission
 
     async def submit(self, submission: Submission) -> Accepted:
-        """Checks, saves and starts all jobs or none. The same client key with the same body returns the first job
-        (R14)."""
+        """Validate, save and start all of the jobs, or none.
+
+        An order that repeats an earlier idempotency key and body returns the earlier job (R14).
+        """
         if submission.orders and all(_is_here(job_of(order.job.body).core) for order in submission.orders):
-            self._node.disk.require_room()  # such jobs need no ledger
+            self._node.disk.require_room()  # jobs that run on this node need no ledger
         else:
             self._require_true_clock()
             self._node.require_room(ledger=False)
@@ -104,14 +106,16 @@ class JobHandler:
             await self.blobs.put_many(submission.blobs)
         submitted = {blob_digest(data): data for data in submission.blobs}
         await self._require_blobs(jobs, set(submitted))
-        if len(jobs) == 1:  # the inputs of a batch would hold up the messages behind them
+        if len(jobs) == 1:  # the inputs of a batch would delay the messages behind them
             self._requester.inline_blobs.keep_script(jobs[0], submitted)
         begun = await in_steps(self._node.put, partial(self._begin_all, submission.orders))
         return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
 
     async def _all_admitted(self, submission: Submission) -> list[Job]:
-        """Checks all jobs, in parts. Between two jobs, the node may do other things, and forget the stamps that were
-        brought. So each job brings its own."""
+        """Validate all orders in batches, and return their jobs.
+
+        Other tasks run in between and may evict the submission's stamps, so each job's stamp is added again if needed.
+        """
         stamps, jobs = {value_digest(stamp): stamp for stamp in submission.stamps}, list[Job]()
 
         def admitted(order: Order) -> Job:
@@ -135,8 +139,10 @@ class JobHandler:
         return (core for body in unknown if not _is_here(core := job_of(body).core))
 
     def _require_true_clock(self) -> None:
-        """Raises ClockSkew if the clocks of this node and the ledger differ too much. Jobs and agreements have dates,
-        so they would be refused or end too early."""
+        """Raise ClockSkew if the clocks of this node and the ledger differ too much.
+
+        Jobs and agreements contain timestamps, so they would be refused or expire too early.
+        """
         skew_ms = self._node.skewed.get(self._node.ports.chain.address)
         if skew_ms is not None:
             raise ClockSkew(
@@ -159,7 +165,7 @@ class JobHandler:
         return job
 
     def _require_welcome(self, core: JobCore) -> None:
-        """What this node's operator has configured holds for all of its users."""
+        """Raise an error if the job conflicts with this node's configuration, which applies to all of its users."""
         require_device_class(core, self._requester.device_class)
         if _is_here(core):
             require_here(core, self._requester.here.machine(is_for_owner=True))
@@ -175,7 +181,7 @@ class JobHandler:
                 await asyncio.to_thread(tier.public.session, job.core, await self._plan(job.core))
 
     def require_named(self, job: Job, caller: Caller, has: Callable[[Digest], bool]) -> None:
-        """Refuses the data sets and blobs that a tenant lacks, like those that the node lacks."""
+        """Raise an error if the job uses a data set or blob that the calling tenant lacks, as if the node lacked it."""
         self.require_bought(job.core, caller)
         self.data.require_whole(job.core.data, caller)
         for field, digest in blobs_of(job):
@@ -183,12 +189,12 @@ class JobHandler:
                 raise _not_sent(field)
 
     def require_bought(self, core: JobCore, caller: Caller) -> None:
-        """Refuses to run the job of a tenant here."""
+        """Raise CannotRunHere if the job should run on this node and cannot, as is the case for every tenant's job."""
         if _is_here(core):
             require_here(core, self.own_machine(caller))
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
-        self._node.drain.require_serving()  # it may have been drained while the orders were checked
+        self._node.drain.require_serving()  # a drain may have begun while the orders were validated
         judge, said = self.policy_enforcement.batch(), dict[bytes, tuple[str, ...]]()
         for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
             if (order.key or judge) and not self._already(order) and judge and order.job.body not in said:
@@ -230,8 +236,10 @@ class JobHandler:
         return job_id
 
     async def once_saved(self, state: JobState) -> JobState:
-        """Waits if the job has only just begun or ended. A client that repeats a submission takes a status as its
-        answer, and one that sees an end fetches the result."""
+        """Return the job's state, first waiting for the save if the job has only just begun or ended.
+
+        A client treats a status as confirmation of a retried submission, and fetches the result when it sees an end.
+        """
         if state.job_id not in self._unsaved_jobs and state.job_id not in self._requester.unsaved_ends:
             return state
         await in_turn(self._node.put, lambda turn: None)
@@ -247,7 +255,7 @@ class JobHandler:
         self._node.expiry_index.use([("client_key", key)], YEAR_DAYS)
 
     async def draws(self, ask: JobIds) -> Draws:
-        """The draws of jobs that wait for wrapped keys. Waits until there is at least one."""
+        """Return the draws of the jobs that need wrapped keys. If no job has been drawn yet, wait for the first."""
         live = self._jobs.live
         early = [job for job in ask.jobs if job in live and not _past_draw(live[job])]
         if len(early) == len(ask.jobs):
@@ -259,7 +267,7 @@ class JobHandler:
         return await self._requester.challenges.gather(order)
 
     async def wrap(self, wraps: Wraps) -> None:
-        """Takes the client's wrapped keys. They must be for exactly the members that may be asked."""
+        """Accept the client's wrapped keys. They must be for exactly the providers that the job may be assigned to."""
         for entry in wraps.jobs:
             state = self.state(JobId(entry.job))
             if state.stage != "wraps" and not state.wraps:
@@ -306,7 +314,7 @@ class JobHandler:
         self._requester.lost.raise_if_lost(text, accounts)
 
     def beginning(self, text: str) -> Iterable[JobState]:
-        """The jobs of any account whose ids begin so. Each is read when the caller takes it."""
+        """Lazily yield the jobs of all accounts whose ids start with `text`."""
         return self._requester.history.beginning(text)
 
     async def page(self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int) -> JobList:
@@ -357,14 +365,14 @@ class JobHandler:
         return states
 
     async def cancel(self, job: JobId) -> JobState:
-        """Cancels the job. Returns when it has ended and none of its guests runs any more."""
+        """Cancel the job, and wait up to `CANCEL_MS` until it has ended and its guests have stopped."""
 
         def inside(turn: Turn) -> None:
             if not self.state(job).ended_ms:
                 self._jobs.step(job, CancelAsked(), turn)
 
-        self.state(job)  # an unknown job gets no turn
-        await in_turn(self._node.put, inside)  # also for a job that has ended, because that may not be saved yet
+        self.state(job)  # raises for an unknown job, before any work is queued
+        await in_turn(self._node.put, inside)  # even if the job has ended, because its end may not be saved yet
         if not self.state(job).ended_ms:
             await self._requester.waiting.until(_ended, (job,), least=1, timeout_ms=CANCEL_MS)
         return self.state(job)
@@ -381,7 +389,7 @@ class JobHandler:
         return views.receipt(state, self._node, self._requester.market, shown, keys)
 
     async def _plan(self, core: JobCore) -> bytes:
-        """The program, if its members compute together. Node and readers of the receipt check such a program."""
+        """Return the program of a multi-party job, which the node and readers of the receipt check, or else b""."""
         return (await self.blobs.get(core.program.digest) or b"") if tier_of(core).is_joint else b""
 
     def result(self, job: JobId) -> Outcome:
@@ -391,7 +399,7 @@ class JobHandler:
         return outcome
 
     async def read_result_chunk(self, job: JobId, number: int) -> bytes:
-        """Return a sealed chunk of the large files of a result. Raises what `result` raises, too."""
+        """Return one sealed chunk of a result's large files. Raise the same errors as `result`."""
         self.result(job)
         large_results = self._requester.large_results
         if not large_results.knows(job):  # The job may have ended under a release that did not fetch large files.

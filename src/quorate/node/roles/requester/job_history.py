@@ -1,4 +1,4 @@
-"""Finds the jobs of a requester's node, old ones too. It reads only those that the caller takes."""
+"""Looks up and lists the jobs of a requester's node, including old ones. Job states are loaded lazily."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ from quorate.ports import Row, Store
 
 _LISTED = "listed_job"
 _SHORT_BYTES = 8
-"""How much of the requester's id and of the job's id a listing has. Each job keeps its listing for a year."""
+"""The length to which requester ids and job ids are cut in the index. Each job's index row is kept for a year."""
 _BACKWARDS = bytes(reversed(range(256)))
-"""Translates keys so that the store, which reads upwards, finds the largest first."""
+"""A translation table that inverts each byte, so that the store's ascending scan finds the newest job first."""
 WORK_OF_A_JOB, WORK_AT_ONCE, WORK_MAX = 100, 1_000, 120_000
-"""The work of a list, in rows of the index: to read one job, between two pauses, and for one page."""
+"""Costs of listing, counted in index rows: of loading a job, between two pauses, and at most for one page."""
 
 Accounts: TypeAlias = Collection[NodeId] | None
-"""Whose jobs a caller sees. None stands for everybody."""
+"""The accounts whose jobs a caller may see. None means all accounts."""
 
 
 def listing(state: JobState) -> tuple[Thing]:
-    """The row that lists a job under its requester, by the time of its submission."""
+    """Return the name of the index row that lists a job under its requester, ordered by submission time."""
     return ((_LISTED, state.job.signer[:_SHORT_BYTES] + _place(state)),)
 
 
 def final_listing(state: JobState) -> Row:
-    """The same row for a settled job. It says enough that a search need not read the job."""
+    """Return the index row of a settled job. It holds the state and name, so that a search need not load the job."""
     return Row(*listing(state)[0], _summary(state))
 
 
@@ -65,7 +65,7 @@ class JobHistory:
         return unpack(remains.data, JobState) if remains else state
 
     def beginning(self, text: str) -> Iterator[JobState]:
-        """The jobs whose ids begin with these hexadecimal digits."""
+        """Yield the jobs whose ids start with the hexadecimal digits in `text`."""
         return filter(None, map(self.get, self._jobs.keys_beginning(text)))
 
     def unsettled(self, accounts: Accounts) -> list[JobState]:
@@ -74,8 +74,10 @@ class JobHistory:
     async def page(
         self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int, show: Callable[[JobState], JobView]
     ) -> JobList:
-        """The wanted jobs that follow the place `after`, newest first. The node works on meanwhile. A long search ends
-        early, and says where to go on."""
+        """Return a page of the matching jobs that follow the cursor `after`, newest first.
+
+        The search pauses for other tasks. If it reaches `WORK_MAX`, it ends early and returns the next cursor.
+        """
         found = list[JobView]()
         work = 0
         pause_at = WORK_AT_ONCE
@@ -106,7 +108,7 @@ class JobHistory:
         return heapq.merge(*(self._rows(short, after) for short in {account[:_SHORT_BYTES] for account in named}))
 
     def _rows(self, account: bytes, after: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Reads few rows at a time, because a list may merge many accounts."""
+        """Yield an account's index rows. They are read in small batches, because a list may merge many accounts."""
         while rows := list(self._store.scan(_LISTED, after=account + after, limit=32)):
             for key, row in rows:
                 if not key.startswith(account):

@@ -1,7 +1,8 @@
-"""Disputes at a requester's node: it asks the ledger about a case, brings program and input, makes the agreement of a
-jury, and remembers which of its own jobs were refuted.
+"""Handles disputes at a requester's node.
 
-The jury itself is an ordinary job. Its machine is `jobs/requester/lifecycle.py`.
+The node requests the disputed job's case from the ledger, downloads its program and input, and builds the jury's
+agreement. It also records which of its own jobs were refuted. The jury itself is an ordinary job, which is run by
+`jobs/requester/lifecycle.py`.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ from quorate.privacy.tiers import tier_of
 ANSWER_S = 10.0
 HOLDER_ABSENCE_S = 3.0
 EXHIBIT_PAUSES_S = (0.2, 2.0)
-"""How long a holder has to hear that its blobs will be asked for. The second try is for a slow or lost message."""
+"""The wait between announcing a download to the job's node and starting it. The retry is for a slow or lost message."""
 REMEMBERED_MAX = 256
 REFUTATION = "refutation"
 BEYOND = {
@@ -72,7 +73,7 @@ CHANNEL = "the job was paid through a channel, so the ledger never saw its resul
 
 
 class Juries:
-    """`known` finds a job of this node, also one that has ended."""
+    """Starts juries and serves the blobs of disputed jobs. `known` looks up a job of this node, even an ended one."""
 
     def __init__(self, node: Node, known: Callable[[JobId], JobState | None]) -> None:
         self._node = node
@@ -88,11 +89,13 @@ class Juries:
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {CaseNews: self._on_news, AskExhibits: self._asked_exhibits}
 
-    # The accuser's side
+    # Disputing a job
 
     async def case(self, job: JobId) -> CaseNews:
-        """The case of a job. Its program and input are in the local store when this returns. Raises why no jury can
-        judge it, and NoNetwork if the ledger does not answer."""
+        """Fetch a job's case from the ledger, and download its program and input to the local store.
+
+        Raise an error with the reason if no jury can judge the job, or NoNetwork if the ledger does not respond.
+        """
         try:
             return await self._case(job)
         except (errors.JuryTooSmall, errors.DisputeTooLate, errors.NeverSettled) as fault:
@@ -113,7 +116,10 @@ class Juries:
         return news
 
     def _require_own_fit(self, job: JobId) -> None:
-        """The ledger forgets jobs, and has never seen some. Of its own jobs, this node can say more."""
+        """Raise an error if the job is this node's own and cannot be disputed.
+
+        The local state gives a more precise reason than the ledger, which forgets old jobs and never sees some.
+        """
         state = self._known(job)
         if state is None:
             return
@@ -160,8 +166,11 @@ class Juries:
             raise errors.UnknownBlob(said, field=wanted[missing[0]], fix=fix)
 
     def match(self, state: JobState, turn: Turn) -> Matched | Unmatched | None:
-        """The agreement of a jury. None while the ledger has to be asked: the job soon wants a match again. Each answer
-        serves once, because prices change."""
+        """Return a jury's agreement, or the reason why there is none.
+
+        If the case must first be requested from the ledger, return None: the job soon retries the match. Each response
+        is used only once, because prices change.
+        """
         core = state.value.core
         assert core.disputes is not None
         news = self._news.pop(core.disputes.job, None)
@@ -204,10 +213,10 @@ class Juries:
             channel=b"",
         )
 
-    # The side of the disputed job
+    # Being disputed
 
     def _asked_exhibits(self, message: Message, turn: Turn) -> None:
-        """Anybody may read a public job. Its node lends the blobs only while the job can be disputed."""
+        """Allow anyone to download a public job's program and input, if the job can still be disputed."""
         job = decode(message.body, AskExhibits).job
         state = self._known(job)
         if (
@@ -224,7 +233,7 @@ class Juries:
         return any(blob in blobs for blobs in self._exhibits.values())
 
     def refuted(self, event: bytes, turn: Turn) -> None:
-        """Takes the ledger's word that a job was refuted."""
+        """Record the ledger's event that a job of this node was refuted."""
         said = decode(event, Refuted)
         if said.job not in self._refuted and self._known(said.job):
             turn.save(REFUTATION, said.job, event)
@@ -232,7 +241,7 @@ class Juries:
             self._node.expiry_index.use([(REFUTATION, said.job)], YEAR_DAYS)
 
     def shown(self, view: JobView) -> JobView:
-        """The view of a job, with the jury that has refuted it."""
+        """Return the job's view, with the jury added if one has refuted the job."""
         said = self._refuted.get(bytes.fromhex(view.job)) if self._refuted else None
         if said is None:
             return view
@@ -241,7 +250,7 @@ class Juries:
 
 
 def refusal(status: str, detail: str) -> errors.QuorateError:
-    """The error for a job that the ledger lets no jury judge."""
+    """Return the error for the ledger's refusal to start a jury."""
     if status == Status.NOT_DISPUTABLE and detail in BEYOND:
         why, limit, fix = BEYOND[detail]
         return errors.NotDisputable(why, field="job", limit=limit, fix=fix or "check its result yourself")

@@ -1,5 +1,7 @@
-"""Keeps the pulses and the live log of jobs in memory, for their users to ask (docs/adr/jobs.md). The node cannot open
-what belongs to a private job. After a restart it asks the members again."""
+"""Keeps the pulses (members' heartbeats) and live logs of jobs in memory, for users to query (docs/adr/jobs.md).
+
+The node cannot decrypt the data of a private job. After a restart it requests the logs from the members again.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ JOBS_MAX = 1_024
 JOB_BYTES_MAX = MIB
 ALL_BYTES_MAX = 64 * MIB
 PART_BYTES = 256
-"""The size that is added for each part, so that the limits also bound their number."""
+"""The overhead that is counted for each log part, so that the size limits also bound the number of parts."""
 
 
 class LiveJob:
@@ -33,7 +35,7 @@ class LiveJob:
         self._ask_from_ms = 0
 
     def questions(self, state: JobState, now: Millis) -> list[Send]:
-        """Asks for what is new in each stream, about once a second."""
+        """Return requests for the new output of each stream, about once a second."""
         if now < self._ask_from_ms:
             return []
         questions = [question for stream in STREAMS if (question := self._question(state, stream))]
@@ -42,8 +44,11 @@ class LiveJob:
         return questions
 
     def _question(self, state: JobState, stream: StreamName) -> Send | None:
-        """Asks only as far as two members have come, so that one liar cannot send the log to a place that no other
-        member reaches. Asks the first of the draw that has the bytes, unless others have answered better."""
+        """Return a request for the stream's new output, or None if there is none.
+
+        The request ends at an offset that two members have reached, so that one dishonest member cannot move the log
+        beyond all others. It goes to the member with the fewest unanswered requests among those that have the bytes.
+        """
         members = [slot.member for slot in state.current.live if slot.member in self.pulses]
         written = {member: self.pulses[member].written(stream) for member in members}
         witnesses = min(2, len(state.current.live))
@@ -57,7 +62,7 @@ class LiveJob:
         return Send(member, AskLog(agreement=state.agreement_id, stream=stream, start=start, end=end), after_save=False)
 
     def take(self, member: NodeId, part: LogPart) -> None:
-        """Keeps a part if it answers the last question."""
+        """Store a log part if it is the response to the stream's last request."""
         if self._asked.get(part.stream) != (member, part.end):
             return
         del self._asked[part.stream]
@@ -73,14 +78,14 @@ class LiveJob:
 
 
 class LiveJobs:
-    """The jobs that have had a pulse. A job stays after its end, because one that was cancelled or ran out of time has
-    no other log. If room is needed, it is taken from the job whose last pulse is the oldest."""
+    """The live data of all jobs that have had a pulse. It is kept after a job's end, because a cancelled or timed-out
+    job has no other log. Space is reclaimed from the job whose last pulse is the oldest."""
 
     def __init__(self) -> None:
         self._jobs: dict[JobId, LiveJob] = {}
 
     def pulse(self, state: JobState, member: NodeId, pulse: Pulse, now: Millis) -> list[Send]:
-        """Notes the pulse of a member that has a place in the round. Returns questions for the log."""
+        """Record the pulse of a member of the current round. Return the log requests to send."""
         job = self._jobs[state.job_id] = self._jobs.pop(state.job_id, LiveJob())
         if len(self._jobs) > JOBS_MAX:
             del self._jobs[next(iter(self._jobs))]
@@ -99,7 +104,7 @@ class LiveJobs:
     def view(
         self, state: JobState, after: Mapping[StreamName, int], heard: Mapping[NodeId, Millis], now: Millis
     ) -> LiveView:
-        """The members at work, and the parts of the log that reach beyond the positions in `after`."""
+        """Return the status of the working members, and the log parts that extend beyond the offsets in `after`."""
         job = self._jobs.get(state.job_id) or LiveJob()
         slots = state.current.live if state.stage == "round" else ()
         return LiveView(

@@ -1,6 +1,6 @@
-"""Runs the jobs of the node's owner on the node's own workers (`market/placement.py`, `jobs/requester/local_jobs.py`).
+"""Runs the node owner's jobs on the node's own workers (`market/placement.py`, `jobs/requester/local_jobs.py`).
 
-A node with the provider's role shares that role's workers. Another one has workers if it is told to run jobs.
+A node with the provider role shares that role's workers. Any other node has workers only with `--runs-jobs`.
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ from quorate.privacy.tier import OpenedInput, Place, Sealed
 from quorate.privacy.tiers import tier_of
 
 FIRST_USUAL_MS = 500
-"""How long a job is taken to run before this node has run any."""
+"""The assumed duration of a job until this node has run one."""
 
 
 class OwnWorkers:
-    """It needs `resources` only if the node is to run jobs without being a provider."""
+    """Runs local jobs. `resources` is needed only if the node runs jobs without being a provider."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class OwnWorkers:
 
     @cached_property
     def _key(self) -> SealKey:
-        """It follows from the node's identity, so it needs no file and outlives a restart."""
+        """Return the seal key for local jobs. It is derived from the node's identity, so it need not be stored."""
         return SealKey(digest("seal key for own jobs", self._node.identity.to_bytes()))
 
     @property
@@ -96,16 +96,16 @@ class OwnWorkers:
         return self._provider is not None or self._own is not None
 
     def machine(self, *, is_for_owner: bool) -> OwnMachine:
-        """A tenant gets no offer: the node would read its input, and would work for it without pay."""
+        """Describe the local workers. A tenant gets no offer, because the node would read its input and work unpaid."""
         offer = self._offer() if is_for_owner else None
         if offer is None:
             return OwnMachine(self._device_class, None, 0, 0)
         since = [state.stage_ms for state in self._jobs.live.values() if state.stage == "here"]
         leases = self._provider.leases.live.values() if self._provider else ()
         since += [state.since_ms for state in leases if is_at_work(state)]
-        # A job that has run for long is likely to go on for as long.
+        # A job that has already run for a long time is likely to run as long again.
         usual_ms = max(self._usual_ms, self._node.now() - min(since, default=self._node.now()))
-        if self._provider and self._provider.runs.holds.kept():  # others have paid for slots, maybe for hours
+        if self._provider and self._provider.runs.holds.kept():  # others have reserved slots, possibly for hours
             return OwnMachine(self._device_class, self._keyed(offer), len(since) + offer.slots, HOUR_MS)
         return OwnMachine(self._device_class, self._keyed(offer), len(since), usual_ms)
 
@@ -127,7 +127,7 @@ class OwnWorkers:
     # Runs
 
     def carry_out(self, key: bytes, effect: Effect) -> None:
-        """A run need not wait for the save, because nobody else hears of it."""
+        """Start or stop a run. This need not wait for the state to be saved, because no other node is involved."""
         self._node.spawn_contained(key, self._run(key) if isinstance(effect, Run) else self._stop(key))
 
     def _is_wanted(self, key: bytes) -> bool:
@@ -145,7 +145,7 @@ class OwnWorkers:
         event = OwnRunEnded(refusal="it has no workers any more")
         try:
             if self._is_wanted(key) and (sealed := await self._outcome(self._jobs.live[key])):
-                # First, because a client may see the end of the job before the turn is saved.
+                # Store the blobs first, because a client may see the job's end before the turn is saved.
                 await self._node.ports.blobs.put_many([blob for blob in (sealed.result, sealed.log) if blob])
                 event = OwnRunEnded(sealed.body)
         except Exception as fault:
@@ -180,7 +180,7 @@ class OwnWorkers:
         modules = open_modules(state.value, opened.secret, [await self._blob(one) for one in core.module_blobs])
         further = {name: await self._blob(one) for name, one in kind_of(core.program).blobs(core).items()}
         guest = guest_of(core, opened.plaintext, modules, further)
-        # The node has no other source than itself, so it does not wait for a damaged chunk.
+        # This node is the only source of the data, so it does not wait for a damaged chunk to be replaced.
         sets = tuple(wanted_set(data, self._node.node_id, lambda: False) for data in guest.workspace.data)
         if tuple(wanted.use for wanted in sets) != core.data:
             raise MalformedBytes("the input contains different data sets than the job lists", field="data")
@@ -192,7 +192,7 @@ class OwnWorkers:
         return data
 
     def live(self, state: JobState, after: Mapping[StreamName, int]) -> LiveView:
-        """The live log is sealed like that of a member, because the same client reads both."""
+        """Return the job's progress and live log, sealed like a member's so that the same client code reads both."""
         node, member = self._node, tier_of(state.value.core).member
         glimpse = self._arrays.glimpse(state.job_id) if self._arrays else None
         seen, name = glimpse or Glimpse(), node.node_id.hex()

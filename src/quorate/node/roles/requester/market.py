@@ -1,5 +1,5 @@
-"""What a requester's node shows of the market: offers with their median prices, open auctions, and how the roster of
-a job is ranked. This code only asks and reads."""
+"""Read-only views of the market at a requester's node: offers with their median prices, open auctions, and the ranking
+of a job's roster (the providers that are eligible for it)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from quorate.node.roles.requester.role import Requester
 from quorate.privacy.tiers import TIERS
 
 _SERVED_BY_ALL = {tier.name for tier in TIERS}.difference(get_args(PrivacyWord))
-"""No offer names these tiers."""
+"""The privacy tiers that every provider supports, and that offers therefore do not list."""
 _ORDERS: Mapping[MarketOrder, Callable[[MarketOffer], object]] = {
     "near": lambda one: distance(one.answer_ms),
     "price": lambda one: (one.base_micro, one.per_mega_fuel_micro, one.per_minute_micro, one.per_mebibyte_micro),
@@ -48,7 +48,7 @@ async def market(requester: Requester, only: MarketFilter, by: MarketOrder) -> M
 
 
 def _wanted(only: MarketFilter) -> Wanted:
-    """The question names what is likely to be rarest."""
+    """Convert the filter to a search whose subject is the requirement that the fewest providers are likely to meet."""
     tiers = [tier_subject(name) for name in only.tiers if name not in _SERVED_BY_ALL]
     needs = tuple(filter(None, (only.function and function_subject(only.function), *tiers, only.kind)))
     return Wanted(needs[0] if needs else ANY, only.regions, needs)
@@ -74,12 +74,12 @@ def _row(requester: Requester, listing: Listing, wanted: Wanted) -> MarketOffer:
 
 
 def ranking(requester: Requester, state: JobState) -> tuple[RankedNode, ...]:
-    """The roster of a job, the greatest weight first."""
+    """Return the providers of the job's roster, by descending weight."""
     drawn = {entry.provider: place for place, entry in enumerate(state.order, 1)} if state.escrow else {}
     rows = []
     for entry in state.roster.entries if state.roster else ():
         offer = None
-        with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come
+        with contextlib.suppress(NoNetwork):  # for a contract call the ledger picks the offers, so one may be missing
             offer = priced(state.value.core, decode(requester.market.signed_offer(entry.offer).body, Offer))
         rows.append(
             RankedNode(

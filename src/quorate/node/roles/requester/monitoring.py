@@ -1,4 +1,4 @@
-"""Answers those who watch a requester's node: streams, timelines, counts and providers. It only reads."""
+"""Serves the read-only monitoring requests of a requester's node: streams, timelines, counts and providers."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ from quorate.node.telemetry.spans import trace_id
 from quorate.verify.methods import method_of
 
 QUIET_S = 15
-"""After so long, a reader of events gets a sign of life."""
+"""The interval between keep-alive events on a stream."""
 GATHER_S = 0.05
-"""A reader of many jobs lets changes gather for so long, because it needs only the last one of each job."""
+"""The time for which a stream of many jobs lets changes accumulate, since it sends only each job's last change."""
 _NOTHING = MicroCredits(0)
 
 
@@ -56,7 +56,7 @@ class MonitoringHandler:
     # Streams
 
     async def events(self, job: JobId, seen: str) -> AsyncGenerator[JobChange, None]:
-        """The view of one job whenever it differs from the version `seen`, until the job is settled."""
+        """Yield the job's view whenever it differs from the version `seen`, until the job is settled."""
         last = None
         with self._streaming():
             while (last is None or last.stage != "done") and (state := self._saved(job)):
@@ -69,7 +69,10 @@ class MonitoringHandler:
                     yield JobChange(seen)
 
     def changes(self, accounts: Accounts, after: int | None) -> AsyncGenerator[JobChange, None]:
-        """The newest view of each job that changes after a mark, or from now on. Raises InvalidField at once."""
+        """Return a stream of the newest view of each job that changes after the cursor `after`, or from now on.
+
+        An invalid cursor raises InvalidField here, before the stream starts.
+        """
         cursor = self._feed.present() if after is None else after
         if not self._feed.knows(cursor):
             fix = "start the stream without a cursor, then list the jobs"
@@ -157,7 +160,7 @@ class MonitoringHandler:
 
     def _reserve(self, entry: RosterEntry) -> PlaceView:
         member, offer = self._node.members.get(entry.provider), None
-        with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
+        with contextlib.suppress(NoNetwork):  # for a contract call the ledger picks the offers, so one may be missing
             offer = decode(self._requester.market.signed_offer(entry.offer).body, Offer)
         return PlaceView(
             node=entry.provider.hex(),
@@ -233,7 +236,7 @@ class MonitoringHandler:
 
 
 def version_of(view: JobView) -> str:
-    """A version that changes with the view. It ignores fields that only count time."""
+    """Return a version string that changes whenever the view does, ignoring the elapsed time."""
     return digest("job view", pack(msgspec.structs.replace(view, elapsed_ms=0))).hex()[:16]
 
 
