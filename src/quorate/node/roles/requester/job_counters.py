@@ -20,7 +20,7 @@ from quorate.node.roles.requester.lost_jobs import LostJob
 
 PERIOD_MS: dict[Period, int] = {"minute": 60_000, "hour": HOUR_MS}
 _ALL = bytes(32)
-_READ_AT_ONCE = 64
+_ROWS_PER_PAUSE = 64
 
 
 class Sums(msgspec.Struct, array_like=True):
@@ -40,8 +40,8 @@ class Sums(msgspec.Struct, array_like=True):
 
     def view(self, start_ms: int) -> PeriodCount:
         times, counted = sorted(self.took_ms), Counter(self.counted)
-        below = zip(times, accumulate(self.took_ms[time] for time in times), strict=True)
-        median_ms = next((time for time, count in below if 2 * count >= counted["completed"]), 0)
+        cumulative = zip(times, accumulate(self.took_ms[time] for time in times), strict=True)
+        median_ms = next((time for time, count in cumulative if 2 * count >= counted["completed"]), 0)
         names = ("jobs", "completed", "failed", "timed_out", "cancelled", "rejected", "voted", "unanimous")
         paid = MicroCredits(counted["paid_micro"])
         return PeriodCount(start_ms=start_ms, median_ms=median_ms, paid_micro=paid, **{n: counted[n] for n in names})
@@ -59,8 +59,8 @@ def sums_of(state: JobState) -> Sums:
 def add_to_counts(expiry_index: ExpiryIndex, account: bytes, more: Sums, now_ms: int) -> None:
     """Add `more` to the counters. They are saved together with the settled job, so a crash cannot count it twice."""
     for per, period_ms in PERIOD_MS.items():
-        for whose in (account, _ALL):
-            name = f"count_{per}", whose + (now_ms // period_ms).to_bytes(4)
+        for account_key in (account, _ALL):
+            name = f"count_{per}", account_key + (now_ms // period_ms).to_bytes(4)
             row = expiry_index.rows.load(*name)
             if row is None:
                 expiry_index.plan([name], PERIODS_KEPT[per] * period_ms // (24 * HOUR_MS), expiry_index.hour())
@@ -77,8 +77,8 @@ def count_restored(expiry_index: ExpiryIndex, state: JobState) -> None:
 def uncount(expiry_index: ExpiryIndex, state: JobState) -> None:
     """Subtract a job from the counters when a backup copy replaces its state, so that it is counted only once."""
     for per, period_ms in PERIOD_MS.items():
-        for whose in (state.job.signer, _ALL):
-            name = f"count_{per}", whose + (_settled_ms(state) // period_ms).to_bytes(4)
+        for account_key in (state.job.signer, _ALL):
+            name = f"count_{per}", account_key + (_settled_ms(state) // period_ms).to_bytes(4)
             if row := expiry_index.rows.load(*name):
                 sums = unpack(row, Sums)
                 sums.subtract(sums_of(state))
@@ -98,16 +98,16 @@ async def counted(
     total = Sums()
     found = defaultdict[int, Sums](Sums)
     first = now_ms // period_ms - last + 1
-    for whose in (_ALL,) if accounts is None else tuple(accounts):
-        rows = expiry_index.rows.store.scan(f"count_{per}", after=whose + (first - 1).to_bytes(4), limit=last)
-        end = whose + (first + last).to_bytes(4)
+    for account_key in (_ALL,) if accounts is None else tuple(accounts):
+        rows = expiry_index.rows.store.scan(f"count_{per}", after=account_key + (first - 1).to_bytes(4), limit=last)
+        end = account_key + (first + last).to_bytes(4)
         for read, (key, row) in enumerate(rows):
             if key >= end:
                 break
             sums = unpack(row, Sums)
             found[int.from_bytes(key[-4:])].add(sums)
             total.add(sums)
-            if read % _READ_AT_ONCE == 0:
+            if read % _ROWS_PER_PAUSE == 0:
                 await asyncio.sleep(0)
     for job in lost:  # No stored counter includes lost jobs, because they may still be restored from a backup.
         if first <= (number := job.settled_ms // period_ms) < first + last:

@@ -21,7 +21,7 @@ from quorate.node.telemetry.spans import ROOT, Span
 class JobEventRecorder:
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._outlines: dict[bytes, tuple[object, ...]] = {}
+        self._last_fields: dict[bytes, tuple[object, ...]] = {}
         self.feed = Feed(node.expiry_index, node.ports.clock)
         # Start each series at zero, because Prometheus would otherwise miss its first increase.
         node.telemetry.count("quorate_streams", by=0)
@@ -30,12 +30,12 @@ class JobEventRecorder:
 
     def changed(self, state: JobState, turn: Turn) -> None:
         """Record the state if it has visibly changed. A settled job never changes again, so it is counted only once."""
-        if (outline := _outline(state)) == self._outlines.get(state.job_id):
+        if (outline := _get_visible_fields(state)) == self._last_fields.get(state.job_id):
             return
-        turn.put(self._outlines, state.job_id, outline)
+        turn.put(self._last_fields, state.job_id, outline)
         self.feed.changed(state, turn)
         if state.stage == "done":
-            turn.drop(self._outlines, state.job_id)
+            turn.drop(self._last_fields, state.job_id)
             turn.save(*final_listing(state))
             turn.ended["counts", state.job_id] = partial(
                 add_to_counts,
@@ -53,10 +53,10 @@ class JobEventRecorder:
             if step.state == "done":
                 telemetry.observe("quorate_step_seconds", step.name, step.ended_ms - step.began_ms)
         if telemetry.traces(state.job_id):
-            telemetry.add(_spans(state, steps))
+            telemetry.add(_build_spans(state, steps))
 
 
-def _outline(state: JobState) -> tuple[object, ...]:
+def _get_visible_fields(state: JobState) -> tuple[object, ...]:
     """Return the fields that the job's view depends on.
 
     Repeated match attempts and probes change only timers, which are left out so that no reader is woken for them.
@@ -66,10 +66,10 @@ def _outline(state: JobState) -> tuple[object, ...]:
     return state.stage, state.ended_ms, state.error, state.detail, len(state.wraps), state.notes, members
 
 
-def _spans(state: JobState, steps: Sequence[StepView]) -> Iterator[Span]:
+def _build_spans(state: JobState, steps: Sequence[StepView]) -> Iterator[Span]:
     job, end = state.job_id, max(state.ended_ms, state.settled_ms)
-    facts = {"quorate.job": job.hex(), "quorate.end": state.state}
-    yield Span(job, ROOT, b"", "job", state.submitted_ms, end, facts, state.state != "completed")
+    attributes = {"quorate.job": job.hex(), "quorate.end": state.state}
+    yield Span(job, ROOT, b"", "job", state.submitted_ms, end, attributes, state.state != "completed")
     for step in steps:
         if step.began_ms:
             yield Span(
@@ -77,5 +77,5 @@ def _spans(state: JobState, steps: Sequence[StepView]) -> Iterator[Span]:
             )
     for past in state.rounds:
         for slot in past.slots:
-            facts = {"quorate.member": slot.member.hex(), "quorate.vote": classify_vote(state, past, slot)}
-            yield Span(job, slot.member, ROOT, "member", slot.assigned_ms, end, facts, bool(slot.gone))
+            attributes = {"quorate.member": slot.member.hex(), "quorate.vote": classify_vote(state, past, slot)}
+            yield Span(job, slot.member, ROOT, "member", slot.assigned_ms, end, attributes, bool(slot.gone))

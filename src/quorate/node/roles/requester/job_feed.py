@@ -33,26 +33,26 @@ class Feed:
     def __init__(self, expiry_index: ExpiryIndex, clock: Clock) -> None:
         self._expiry_index = expiry_index
         self._clock = clock
-        self._given = max(self._by_clock(), int.from_bytes(expiry_index.rows.load(*_HIGHEST) or b""))
-        self._shown = self._given
+        self._last_mark = max(self._read_clock_mark(), int.from_bytes(expiry_index.rows.load(*_HIGHEST) or b""))
+        self._shown = self._last_mark
         self._unsaved: OrderedDict[int, JobState] = OrderedDict()
         self._open: OrderedDict[JobId, tuple[int, JobState]] = OrderedDict()
         self._readers: dict[bytes, set[asyncio.Event]] = {}
 
-    def _by_clock(self) -> int:
+    def _read_clock_mark(self) -> int:
         return self._clock.now_ms() * MARKS_PER_MS
 
     def changed(self, state: JobState, turn: Turn) -> None:
-        mark = self._given = max(self._given + 1, self._by_clock())
+        mark = self._last_mark = max(self._last_mark + 1, self._read_clock_mark())
         if state.stage == "done":
             turn.save(_SETTLED, mark.to_bytes(8), state.job_id + state.job.signer)
             turn.save(*_HIGHEST, mark.to_bytes(8))
             self._expiry_index.plan([(_SETTLED, mark.to_bytes(8))], FEED_DAYS, self._expiry_index.hour())
             self._expiry_index.use([_HIGHEST], FEED_DAYS)
         turn.put(self._unsaved, mark, state)
-        turn.after.append(partial(self._saved, mark))
+        turn.after.append(partial(self._publish_saved, mark))
 
-    def _saved(self, mark: int) -> None:
+    def _publish_saved(self, mark: int) -> None:
         """Publish the changes up to `mark`. Saves happen in order, but their callbacks may run in any order."""
         while self._unsaved and next(iter(self._unsaved)) <= mark:
             self._shown, state = self._unsaved.popitem(last=False)
@@ -66,11 +66,11 @@ class Feed:
     def present(self) -> int:
         """Return the mark up to which readers can see all changes. It also advances with the clock."""
         if not self._unsaved:
-            self._shown = self._given = max(self._given, self._by_clock())
+            self._shown = self._last_mark = max(self._last_mark, self._read_clock_mark())
         return self._shown
 
     def knows(self, mark: int) -> bool:
-        return self._by_clock() - FEED_DAYS * DAY_MS * MARKS_PER_MS <= mark <= self.present()
+        return self._read_clock_mark() - FEED_DAYS * DAY_MS * MARKS_PER_MS <= mark <= self.present()
 
     def after(self, cursor: int, accounts: Accounts) -> tuple[list[tuple[int, JobId]], int]:
         """Return the next batch of changes after `cursor`, and the mark up to which the batch is complete."""

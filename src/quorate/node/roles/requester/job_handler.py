@@ -92,15 +92,15 @@ class JobHandler:
 
         An order that repeats an earlier idempotency key and body returns the earlier job (R14).
         """
-        if submission.orders and all(_is_here(job_of(order.job.body).core) for order in submission.orders):
+        if submission.orders and all(_is_local(job_of(order.job.body).core) for order in submission.orders):
             self._node.disk.require_room()  # jobs that run on this node need no ledger
         else:
-            self._require_true_clock()
+            self._require_synced_clock()
             self._node.require_room(ledger=False)
         for bundle in submission.bundles:
             self._node.envelope_codec.directory.add_from_client(bundle)
-        jobs = await self._all_admitted(submission)
-        self._requester.paying.require_ledger(self._new(submission.orders))
+        jobs = await self._admit_all(submission)
+        self._requester.paying.require_ledger(self._list_new_remote_jobs(submission.orders))
         self.data.require_whole(use for job in jobs for use in job.core.data)
         if submission.blobs:
             await self.blobs.put_many(submission.blobs)
@@ -111,7 +111,7 @@ class JobHandler:
         begun = await in_steps(self._node.put, partial(self._begin_all, submission.orders))
         return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
 
-    async def _all_admitted(self, submission: Submission) -> list[Job]:
+    async def _admit_all(self, submission: Submission) -> list[Job]:
         """Validate all orders in batches, and return their jobs.
 
         Other tasks run in between and may evict the submission's stamps, so each job's stamp is added again if needed.
@@ -134,11 +134,11 @@ class JobHandler:
         self._node.evidence.keep(order.job for order in submission.orders)
         return jobs
 
-    def _new(self, orders: Iterable[Order]) -> Iterable[JobCore]:
+    def _list_new_remote_jobs(self, orders: Iterable[Order]) -> Iterable[JobCore]:
         unknown = (order.job.body for order in orders if not self._jobs.knows(body_digest("job", order.job.body)))
-        return (core for body in unknown if not _is_here(core := job_of(body).core))
+        return (core for body in unknown if not _is_local(core := job_of(body).core))
 
-    def _require_true_clock(self) -> None:
+    def _require_synced_clock(self) -> None:
         """Raise ClockSkew if the clocks of this node and the ledger differ too much.
 
         Jobs and agreements contain timestamps, so they would be refused or expire too early.
@@ -161,24 +161,24 @@ class JobHandler:
         if job.core.node != self.node_id:
             raise InvalidField("the job was created for another node", field="node", limit=self.node_id.hex()[:16])
         admit(job, self.genesis, self._node.ports.clock.now_ms())
-        self._require_welcome(job.core)
+        self._require_supported(job.core)
         return job
 
-    def _require_welcome(self, core: JobCore) -> None:
+    def _require_supported(self, core: JobCore) -> None:
         """Raise an error if the job conflicts with this node's configuration, which applies to all of its users."""
         require_device_class(core, self._requester.device_class)
-        if _is_here(core):
+        if _is_local(core):
             require_here(core, self._requester.here.machine(is_for_owner=True))
         if self._requester.home and (family := tier_of(core).enclave):
             require_family(family, self._requester.home)
 
-    async def _require_blobs(self, jobs: Iterable[Job], fresh: set[Digest]) -> None:
+    async def _require_blobs(self, jobs: Iterable[Job], uploaded: set[Digest]) -> None:
         for job in jobs:
             for field, digest in blobs_of(job):
-                if digest not in fresh and not await self.blobs.has(digest):
-                    raise _not_sent(field)
+                if digest not in uploaded and not await self.blobs.has(digest):
+                    raise _missing_blob_error(field)
             if (tier := tier_of(job.core)).is_joint:
-                await asyncio.to_thread(tier.public.session, job.core, await self._plan(job.core))
+                await asyncio.to_thread(tier.public.session, job.core, await self._load_joint_program(job.core))
 
     def require_named(self, job: Job, caller: Caller, has: Callable[[Digest], bool]) -> None:
         """Raise an error if the job uses a data set or blob that the calling tenant lacks, as if the node lacked it."""
@@ -186,27 +186,34 @@ class JobHandler:
         self.data.require_whole(job.core.data, caller)
         for field, digest in blobs_of(job):
             if not has(digest):
-                raise _not_sent(field)
+                raise _missing_blob_error(field)
 
     def require_bought(self, core: JobCore, caller: Caller) -> None:
         """Raise CannotRunHere if the job should run on this node and cannot, as is the case for every tenant's job."""
-        if _is_here(core):
+        if _is_local(core):
             require_here(core, self.own_machine(caller))
 
     def _begin_all(self, orders: Sequence[Order], turn: Turn) -> Generator[None, None, list[JobId]]:
         self._node.drain.require_serving()  # a drain may have begun while the orders were validated
-        judge, said = self.policy_enforcement.batch(), dict[bytes, tuple[str, ...]]()
+        check_policy, decisions = self.policy_enforcement.batch(), dict[bytes, tuple[str, ...]]()
         for order in orders:  # check all orders first, so that a conflict or a refusal starts no job
-            if (order.key or judge) and not self._already(order) and judge and order.job.body not in said:
-                said[order.job.body] = judge(job_of(order.job.body).core, body_digest("job", order.job.body))
+            if (
+                (order.key or check_policy)
+                and not self._find_existing(order)
+                and check_policy
+                and order.job.body not in decisions
+            ):
+                decisions[order.job.body] = check_policy(
+                    job_of(order.job.body).core, body_digest("job", order.job.body)
+                )
             yield
         begun = []
         for order in orders:
-            begun.append(self._already(order) or self._begin(order, said.get(order.job.body, ()), turn))
+            begun.append(self._find_existing(order) or self._begin(order, decisions.get(order.job.body, ()), turn))
             yield
         return begun
 
-    def _already(self, order: Order) -> JobId | None:
+    def _find_existing(self, order: Order) -> JobId | None:
         job_id = JobId(body_digest("job", order.job.body))
         if order.key:
             key = _client_key(order)
@@ -219,16 +226,16 @@ class JobHandler:
                 return job_id
         return job_id if self._jobs.knows(job_id) else None
 
-    def _begin(self, order: Order, decided: Sequence[str], turn: Turn) -> JobId:
+    def _begin(self, order: Order, decisions: Sequence[str], turn: Turn) -> JobId:
         job_id = JobId(body_digest("job", order.job.body))
         if order.key:
             self._save_key(_client_key(order), job_id, turn)
         secret = self._node.ports.entropy.draw(32)
         begun = lifecycle.begin(order.job, job_id, secret, self._node.now(), order.kept, order.name)
-        if _is_here(begun[0].value.core):
+        if _is_local(begun[0].value.core):
             begun = local_jobs.begin(begun[0], order.wrap, self._node.now())
         state, effects = begun
-        for line in decided:
+        for line in decisions:
             state = note(state, self._node.now(), line)
         self._jobs.begin(job_id, state, effects, turn)
         turn.put(self._unsaved_jobs, job_id, True)
@@ -254,13 +261,13 @@ class JobHandler:
         turn.after.append(saved)
         self._node.expiry_index.use([("client_key", key)], YEAR_DAYS)
 
-    async def draws(self, ask: JobIds) -> Draws:
+    async def draws(self, request: JobIds) -> Draws:
         """Return the draws of the jobs that need wrapped keys. If no job has been drawn yet, wait for the first."""
         live = self._jobs.live
-        early = [job for job in ask.jobs if job in live and not _past_draw(live[job])]
-        if len(early) == len(ask.jobs):
-            await self._requester.waiting.until(_past_draw, early, least=1, timeout_ms=ask.wait_ms)
-        found = [live[job] for job in ask.jobs if job in live and live[job].stage == "wraps"]
+        early = [job for job in request.jobs if job in live and not _past_draw(live[job])]
+        if len(early) == len(request.jobs):
+            await self._requester.waiting.until(_past_draw, early, least=1, timeout_ms=request.wait_ms)
+        found = [live[job] for job in request.jobs if job in live and live[job].stage == "wraps"]
         return views.draws(found, self._node, self._requester.market)
 
     async def evidence(self, order: EvidenceOrder) -> GatheredEvidence:
@@ -325,8 +332,8 @@ class JobHandler:
         if state.stage == "settling" and state.ending in ("cancelled", "failed", "timed_out"):
             estimate = estimate_cancelled_cost if state.ending == "cancelled" else estimate_failed_cost
             with contextlib.suppress(NoNetwork):  # a restored node may lack the offers
-                due = estimate(state, self._requester.market.signed_offer)
-                view = msgspec.structs.replace(view, due_micro=due)
+                cost_micro = estimate(state, self._requester.market.signed_offer)
+                view = msgspec.structs.replace(view, due_micro=cost_micro)
         return views.marked(self.juries.shown(view), self._requester.marks.of(state))
 
     def own_machine(self, caller: Caller) -> OwnMachine:
@@ -355,11 +362,11 @@ class JobHandler:
     async def market(self, only: MarketFilter, by: MarketOrder) -> MarketView:
         return await market(self._requester, only, by)
 
-    async def wait(self, ask: Await) -> list[JobState]:
-        reached = _settled if ask.final else _ended
-        going_on = {job for job in ask.jobs if not reached(self.state(job))}
-        await self._requester.waiting.until(reached, going_on, least=len(going_on), timeout_ms=ask.wait_ms)
-        states = [self.state(job) for job in ask.jobs]
+    async def wait(self, request: Await) -> list[JobState]:
+        reached = _settled if request.final else _ended
+        pending = {job for job in request.jobs if not reached(self.state(job))}
+        await self._requester.waiting.until(reached, pending, least=len(pending), timeout_ms=request.wait_ms)
+        states = [self.state(job) for job in request.jobs]
         if any(reached(state) and state.job_id in self._requester.unsaved_ends for state in states):
             await in_turn(self._node.put, lambda turn: None)
         return states
@@ -380,15 +387,17 @@ class JobHandler:
     async def receipt(self, job: JobId) -> Receipt:
         state = self.state(job)
         core = state.value.core
-        if _is_here(core):
+        if _is_local(core):
             return views.receipt_here(state, self._node)
-        shown = await (self._requester.contracts.agreed_output(state) if core.effective_call else self._plan(core))
+        shown = await (
+            self._requester.contracts.agreed_output(state) if core.effective_call else self._load_joint_program(core)
+        )
         if state.proved:
             shown = await self.blobs.get(core.program.digest) or b""
         keys = await self._node.part(KeyHandler).signers_keys(state.job)
         return views.receipt(state, self._node, self._requester.market, shown, keys)
 
-    async def _plan(self, core: JobCore) -> bytes:
+    async def _load_joint_program(self, core: JobCore) -> bytes:
         """Return the program of a multi-party job, which the node and readers of the receipt check, or else b""."""
         return (await self.blobs.get(core.program.digest) or b"") if tier_of(core).is_joint else b""
 
@@ -410,9 +419,9 @@ class JobHandler:
         return outputs_of(self.state(job))
 
     async def quote(self, request: QuoteRequest) -> Quote:
-        self._require_welcome(request.core)
+        self._require_supported(request.core)
         self.policy_enforcement.require_quotable(request.core)
-        if _is_here(request.core):
+        if _is_local(request.core):
             return build_local_quote(request.core)
         await self._requester.finder.find(request.core)
         call = request.core.call
@@ -426,11 +435,11 @@ class JobHandler:
         return replace(found, runs_jobs=self._requester.here.has_workers)
 
 
-def _is_here(core: JobCore) -> bool:
+def _is_local(core: JobCore) -> bool:
     return not method_of(core.proof).is_bought
 
 
-def _not_sent(field: str) -> InvalidField:
+def _missing_blob_error(field: str) -> InvalidField:
     return InvalidField(
         "the job refers to a blob that was not uploaded to this node", field=field, fix="upload the blob first"
     )

@@ -33,7 +33,7 @@ Accounts: TypeAlias = Collection[NodeId] | None
 
 def listing(state: JobState) -> tuple[Thing]:
     """Return the name of the index row that lists a job under its requester, ordered by submission time."""
-    return ((_LISTED, state.job.signer[:_SHORT_BYTES] + _place(state)),)
+    return ((_LISTED, state.job.signer[:_SHORT_BYTES] + _sort_key(state)),)
 
 
 def final_listing(state: JobState) -> Row:
@@ -45,11 +45,11 @@ def _summary(state: JobState) -> bytes:
     return f"{state.state} {state.name}".encode()
 
 
-def _place(state: JobState) -> bytes:
-    return _place_at(state.submitted_ms, state.job_id)
+def _sort_key(state: JobState) -> bytes:
+    return _sort_key_at(state.submitted_ms, state.job_id)
 
 
-def _place_at(time_ms: int, job: bytes) -> bytes:
+def _sort_key_at(time_ms: int, job: bytes) -> bytes:
     return (time_ms.to_bytes(6) + job[:_SHORT_BYTES]).translate(_BACKWARDS)
 
 
@@ -81,9 +81,9 @@ class JobHistory:
         found = list[JobView]()
         work = 0
         pause_at = WORK_AT_ONCE
-        lost = {_place_at(one.settled_ms, one.job): one for one in self._lost.list_jobs(accounts, wanted.since_ms)}
+        lost = {_sort_key_at(one.settled_ms, one.job): one for one in self._lost.list_jobs(accounts, wanted.since_ms)}
         lost_rows = sorted((place, b"failed ") for place in lost if place > after)
-        for place, row in heapq.merge(self._listed(accounts, wanted, after), lost_rows):
+        for place, row in heapq.merge(self._list_index_rows(accounts, wanted, after), lost_rows):
             key, (word, _, name) = place.translate(_BACKWARDS), row.decode().partition(" ")
             if int.from_bytes(key[:-_SHORT_BYTES]) < wanted.since_ms:
                 break
@@ -91,7 +91,7 @@ class JobHistory:
                 return JobList(tuple(found), next=after.hex())
             after, work = place, work + 1
             if not row or wanted.admits(word, name, key[-_SHORT_BYTES:]):
-                there = self._at(place, accounts)
+                there = self._load_jobs_at(place, accounts)
                 found += [show(state) for state in there if wanted.admits(state.state, state.name, state.job_id)]
                 found += [lost[place].build_view()] if place in lost else []
                 work += WORK_OF_A_JOB
@@ -100,9 +100,9 @@ class JobHistory:
                 await asyncio.sleep(0)
         return JobList(tuple(found))
 
-    def _listed(self, accounts: Accounts, wanted: JobFilter, after: bytes) -> Iterable[tuple[bytes, bytes]]:
+    def _list_index_rows(self, accounts: Accounts, wanted: JobFilter, after: bytes) -> Iterable[tuple[bytes, bytes]]:
         if wanted.states and wanted.states.isdisjoint(ENDINGS):
-            places = ((_place(state), _summary(state)) for state in self.unsettled(accounts))
+            places = ((_sort_key(state), _summary(state)) for state in self.unsettled(accounts))
             return sorted(entry for entry in places if entry[0] > after)
         named = beginnings(self._store, _LISTED, _SHORT_BYTES) if accounts is None else accounts
         return heapq.merge(*(self._rows(short, after) for short in {account[:_SHORT_BYTES] for account in named}))
@@ -115,8 +115,8 @@ class JobHistory:
                     return
                 yield (after := key[_SHORT_BYTES:]), row
 
-    def _at(self, place: bytes, accounts: Accounts) -> Iterator[JobState]:
+    def _load_jobs_at(self, place: bytes, accounts: Accounts) -> Iterator[JobState]:
         keys = self._jobs.saved_keys_beginning(place[-_SHORT_BYTES:].translate(_BACKWARDS).hex())
         for state in filter(None, map(self.get, keys)):
-            if _place(state) == place and (accounts is None or state.job.signer in accounts):
+            if _sort_key(state) == place and (accounts is None or state.job.signer in accounts):
                 yield state

@@ -78,7 +78,7 @@ class Juries:
     def __init__(self, node: Node, known: Callable[[JobId], JobState | None]) -> None:
         self._node = node
         self._known = known
-        self._news = FIFOCache[JobId, CaseNews](REMEMBERED_MAX)
+        self._responses = FIFOCache[JobId, CaseNews](REMEMBERED_MAX)
         self._requests = PeerRequests[CaseNews](node)
         self._exhibits = FIFOCache[JobId, frozenset[Digest]](REMEMBERED_MAX)
         self._refuted: dict[bytes, Refuted] = {}
@@ -87,7 +87,7 @@ class Juries:
         self._refuted = {key: decode(row, Refuted) for key, row in self._node.ports.store.scan(REFUTATION)}
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
-        return {CaseNews: self._on_news, AskExhibits: self._asked_exhibits}
+        return {CaseNews: self._on_case_response, AskExhibits: self._asked_exhibits}
 
     # Disputing a job
 
@@ -98,24 +98,24 @@ class Juries:
         """
         try:
             return await self._case(job)
-        except (errors.JuryTooSmall, errors.DisputeTooLate, errors.NeverSettled) as fault:
+        except (errors.JuryTooSmall, errors.DisputeTooLate, errors.NeverSettled) as error:
             if (state := self._known(job)) is None or not tier_of(state.value.core).wraps_keys:
                 raise
             # Programs of release 0.2.0 expect this error for a private job.
-            said = f"the job is private, and cannot be disclosed: {fault.message}"
-            raise errors.NotDisputable(said, field="job", limit=fault.limit, fix=fault.fix) from None
+            message = f"the job is private, and cannot be disclosed: {error.message}"
+            raise errors.NotDisputable(message, field="job", limit=error.limit, fix=error.fix) from None
 
     async def _case(self, job: JobId) -> CaseNews:
-        self._require_own_fit(job)
-        news = await self._requests.ask(self._question(job), job, ANSWER_S)
-        if news is None:
+        self._require_disputable(job)
+        response = await self._requests.ask(self._build_case_request(job), job, ANSWER_S)
+        if response is None:
             raise ledger_silent()
-        if news.case is None:
-            raise refusal(news.status, news.detail)
-        await self._download(job, news.case)
-        return news
+        if response.case is None:
+            raise refusal(response.status, response.detail)
+        await self._download(job, response.case)
+        return response
 
-    def _require_own_fit(self, job: JobId) -> None:
+    def _require_disputable(self, job: JobId) -> None:
         """Raise an error if the job is this node's own and cannot be disputed.
 
         The local state gives a more precise reason than the ledger, which forgets old jobs and never sees some.
@@ -123,8 +123,8 @@ class Juries:
         state = self._known(job)
         if state is None:
             return
-        if beyond := find_jury_obstacle(state.value.core, state.job.body):
-            raise refusal(Status.NOT_DISPUTABLE, beyond)
+        if obstacle := find_jury_obstacle(state.value.core, state.job.body):
+            raise refusal(Status.NOT_DISPUTABLE, obstacle)
         if state.agreement and state.terms.channel:
             raise errors.NotDisputable(CHANNEL, field="job", limit="jobs with an escrow", fix="stop using that channel")
         if job in self._refuted:
@@ -134,15 +134,15 @@ class Juries:
         if state.stage == "done" and not state.settled:
             raise refusal(Status.NEVER_SETTLED, "no escrow")
 
-    def _question(self, job: JobId) -> Outgoing:
+    def _build_case_request(self, job: JobId) -> Outgoing:
         return Outgoing(self._node.ports.chain.address, AskCase(self._node.network, job))
 
-    def _on_news(self, message: Message, turn: Turn) -> None:
+    def _on_case_response(self, message: Message, turn: Turn) -> None:
         if not self._node.ports.chain.speaks(message.sender):
             return
-        news = decode(message.body, CaseNews)
-        self._news[news.job] = news
-        self._requests.answered(message.sender, news.job, news)
+        response = decode(message.body, CaseNews)
+        self._responses[response.job] = response
+        self._requests.answered(message.sender, response.job, response)
 
     async def _download(self, job: JobId, case: Case) -> None:
         node = self._node
@@ -159,11 +159,11 @@ class Juries:
             if not missing:
                 return
         if missing:
-            said, fix = (
+            message, fix = (
                 "no reachable node has the job's program and input",
                 "try again when the job's node or its members are back",
             )
-            raise errors.UnknownBlob(said, field=wanted[missing[0]], fix=fix)
+            raise errors.UnknownBlob(message, field=wanted[missing[0]], fix=fix)
 
     def match(self, state: JobState, turn: Turn) -> Matched | Unmatched | None:
         """Return a jury's agreement, or the reason why there is none.
@@ -173,20 +173,22 @@ class Juries:
         """
         core = state.value.core
         assert core.disputes is not None
-        news = self._news.pop(core.disputes.job, None)
-        if news is None:
-            turn.now.append(self._question(core.disputes.job))
+        response = self._responses.pop(core.disputes.job, None)
+        if response is None:
+            turn.now.append(self._build_case_request(core.disputes.job))
             return None
-        if news.case is None:
-            fault = refusal(news.status, news.detail)
-            return Unmatched(type(fault).__name__, fault.message, ())
-        terms = self._terms(state, news.case)
-        if (most := spend_at_most(terms)) > core.budget_micro:
-            detail = f"the jury may cost up to {in_credits(most)}, but its budget is {in_credits(core.budget_micro)}"
+        if response.case is None:
+            error = refusal(response.status, response.detail)
+            return Unmatched(type(error).__name__, error.message, ())
+        terms = self._build_agreement(state, response.case)
+        if (cost_max := spend_at_most(terms)) > core.budget_micro:
+            detail = (
+                f"the jury may cost up to {in_credits(cost_max)}, but its budget is {in_credits(core.budget_micro)}"
+            )
             return Unmatched("UnaffordableJob", detail, ())
         return Matched(terms, None, ())
 
-    def _terms(self, state: JobState, case: Case) -> Agreement:
+    def _build_agreement(self, state: JobState, case: Case) -> Agreement:
         node, core = self._node, state.value.core
         usual_ms = term_ms(core.timeouts, 1, node.genesis.windows)
         term = core.timeouts.match_ms + extend_term_ms(usual_ms, core, node.members.protocol, 1, node.genesis)
@@ -234,19 +236,19 @@ class Juries:
 
     def refuted(self, event: bytes, turn: Turn) -> None:
         """Record the ledger's event that a job of this node was refuted."""
-        said = decode(event, Refuted)
-        if said.job not in self._refuted and self._known(said.job):
-            turn.save(REFUTATION, said.job, event)
-            turn.put(self._refuted, said.job, said)
-            self._node.expiry_index.use([(REFUTATION, said.job)], YEAR_DAYS)
+        refuted = decode(event, Refuted)
+        if refuted.job not in self._refuted and self._known(refuted.job):
+            turn.save(REFUTATION, refuted.job, event)
+            turn.put(self._refuted, refuted.job, refuted)
+            self._node.expiry_index.use([(REFUTATION, refuted.job)], YEAR_DAYS)
 
     def shown(self, view: JobView) -> JobView:
         """Return the job's view, with the jury added if one has refuted the job."""
-        said = self._refuted.get(bytes.fromhex(view.job)) if self._refuted else None
-        if said is None:
+        refuted = self._refuted.get(bytes.fromhex(view.job)) if self._refuted else None
+        if refuted is None:
             return view
-        members = tuple(member.hex() for member in said.members)
-        return msgspec.structs.replace(view, refuted_by=said.jury.hex(), refuted=members, jurors=said.jurors)
+        members = tuple(member.hex() for member in refuted.members)
+        return msgspec.structs.replace(view, refuted_by=refuted.jury.hex(), refuted=members, jurors=refuted.jurors)
 
 
 def refusal(status: str, detail: str) -> errors.QuorateError:

@@ -29,21 +29,21 @@ class LiveJob:
         self.pulses: dict[NodeId, Pulse] = {}
         self.parts: deque[LivePart] = deque()
         self.size = 0
-        self._have = dict.fromkeys(STREAMS, 0)
+        self._received_end = dict.fromkeys(STREAMS, 0)
         self._asked: dict[StreamName, tuple[NodeId, int]] = {}
         self._unanswered: Counter[NodeId] = Counter()
-        self._ask_from_ms = 0
+        self._next_request_ms = 0
 
     def questions(self, state: JobState, now: Millis) -> list[Send]:
         """Return requests for the new output of each stream, about once a second."""
-        if now < self._ask_from_ms:
+        if now < self._next_request_ms:
             return []
-        questions = [question for stream in STREAMS if (question := self._question(state, stream))]
-        if questions:
-            self._ask_from_ms = now + PULSE_MS * 3 // 4
-        return questions
+        requests = [request for stream in STREAMS if (request := self._build_request(state, stream))]
+        if requests:
+            self._next_request_ms = now + PULSE_MS * 3 // 4
+        return requests
 
-    def _question(self, state: JobState, stream: StreamName) -> Send | None:
+    def _build_request(self, state: JobState, stream: StreamName) -> Send | None:
         """Return a request for the stream's new output, or None if there is none.
 
         The request ends at an offset that two members have reached, so that one dishonest member cannot move the log
@@ -53,12 +53,12 @@ class LiveJob:
         written = {member: self.pulses[member].written(stream) for member in members}
         witnesses = min(2, len(state.current.live))
         end = sorted(written.values())[-witnesses] if len(written) >= witnesses else 0
-        if end <= self._have[stream]:
+        if end <= self._received_end[stream]:
             return None
         member = min((member for member in members if written[member] >= end), key=lambda one: self._unanswered[one])
         self._unanswered[member] += 1
         self._asked[stream] = member, end
-        start = max(self._have[stream], end - TAIL_BYTES)
+        start = max(self._received_end[stream], end - TAIL_BYTES)
         return Send(member, AskLog(agreement=state.agreement_id, stream=stream, start=start, end=end), after_save=False)
 
     def take(self, member: NodeId, part: LogPart) -> None:
@@ -67,7 +67,7 @@ class LiveJob:
             return
         del self._asked[part.stream]
         self._unanswered[member] -= 1
-        self._have[part.stream] = part.end
+        self._received_end[part.stream] = part.end
         self.parts.append(LivePart(member.hex(), part.stream, part.end, part.data))
         self.size += len(part.data) + PART_BYTES
         self.shrink(JOB_BYTES_MAX)
@@ -110,12 +110,14 @@ class LiveJobs:
         return LiveView(
             agreement=state.agreement_id.hex() if state.agreement else "",
             ended=bool(state.ended_ms),
-            members=tuple(_shown(slot, job.pulses.get(slot.member), now - slot.last_heard(heard)) for slot in slots),
+            members=tuple(
+                _build_member_view(slot, job.pulses.get(slot.member), now - slot.last_heard(heard)) for slot in slots
+            ),
             parts=tuple(part for part in job.parts if part.end > after[part.stream]),
         )
 
 
-def _shown(slot: Slot, pulse: Pulse | None, quiet_ms: int) -> MemberPulse:
-    said = pulse.stage if pulse else "running" if slot.started_ms else "asked"
-    stage = "done" if slot.commit else "silent" if quiet_ms >= QUIET_MS else said
+def _build_member_view(slot: Slot, pulse: Pulse | None, quiet_ms: int) -> MemberPulse:
+    reported = pulse.stage if pulse else "running" if slot.started_ms else "asked"
+    stage = "done" if slot.commit else "silent" if quiet_ms >= QUIET_MS else reported
     return MemberPulse(slot.member.hex(), stage, pulse.cpu_ms if pulse else 0, pulse.progress if pulse else b"")

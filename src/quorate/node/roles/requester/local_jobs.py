@@ -106,10 +106,10 @@ class OwnWorkers:
         # A job that has already run for a long time is likely to run as long again.
         usual_ms = max(self._usual_ms, self._node.now() - min(since, default=self._node.now()))
         if self._provider and self._provider.runs.holds.kept():  # others have reserved slots, possibly for hours
-            return OwnMachine(self._device_class, self._keyed(offer), len(since) + offer.slots, HOUR_MS)
-        return OwnMachine(self._device_class, self._keyed(offer), len(since), usual_ms)
+            return OwnMachine(self._device_class, self._add_seal_key(offer), len(since) + offer.slots, HOUR_MS)
+        return OwnMachine(self._device_class, self._add_seal_key(offer), len(since), usual_ms)
 
-    def _keyed(self, offer: Offer) -> Offer:
+    def _add_seal_key(self, offer: Offer) -> Offer:
         return msgspec.structs.replace(offer, seal_key=self._key.public)
 
     def _offer(self) -> Offer | None:
@@ -144,22 +144,22 @@ class OwnWorkers:
     async def _run(self, key: bytes) -> None:
         event = OwnRunEnded(refusal="it has no workers any more")
         try:
-            if self._is_wanted(key) and (sealed := await self._outcome(self._jobs.live[key])):
+            if self._is_wanted(key) and (sealed := await self._execute_and_seal(self._jobs.live[key])):
                 # Store the blobs first, because a client may see the job's end before the turn is saved.
                 await self._node.ports.blobs.put_many([blob for blob in (sealed.result, sealed.log) if blob])
                 event = OwnRunEnded(sealed.body)
-        except Exception as fault:
-            if ends_node(fault):
+        except Exception as error:
+            if ends_node(error):
                 raise
-            event = OwnRunEnded(refusal=str(fault) if isinstance(fault, DataUnavailable | NoSlot) else named(fault))
+            event = OwnRunEnded(refusal=str(error) if isinstance(error, DataUnavailable | NoSlot) else named(error))
         self._node.put(partial(self._jobs.step, key, event))
 
-    async def _outcome(self, state: JobState) -> Sealed | None:
+    async def _execute_and_seal(self, state: JobState) -> Sealed | None:
         job, key, tier = state.value, state.job_id, tier_of(state.value.core).member
         place = Place(self._node.node_id, state.agreement_id, self._key)
-        blob = await self._blob(job.input_digest)
+        blob = await self._load_blob(job.input_digest)
         opened = tier.open(job, place, state.wraps[0].sealed, blob)
-        guest = await self._guest(state, opened)
+        guest = await self._build_guest(state, opened)
         if self._arrays is None or not self._is_wanted(key):
             return None
         sealer = self._provider.runs.sealer if self._provider else self._own_sealer
@@ -175,10 +175,10 @@ class OwnWorkers:
             terms = KeepTerms(compute_keep_until_ms(self._node))
             return await sealer.store_large_files(folder, opened, execution, sealed, terms)
 
-    async def _guest(self, state: JobState, opened: OpenedInput) -> Guest:
+    async def _build_guest(self, state: JobState, opened: OpenedInput) -> Guest:
         core = state.value.core
-        modules = open_modules(state.value, opened.secret, [await self._blob(one) for one in core.module_blobs])
-        further = {name: await self._blob(one) for name, one in kind_of(core.program).blobs(core).items()}
+        modules = open_modules(state.value, opened.secret, [await self._load_blob(one) for one in core.module_blobs])
+        further = {name: await self._load_blob(one) for name, one in kind_of(core.program).blobs(core).items()}
         guest = guest_of(core, opened.plaintext, modules, further)
         # This node is the only source of the data, so it does not wait for a damaged chunk to be replaced.
         sets = tuple(wanted_set(data, self._node.node_id, lambda: False) for data in guest.workspace.data)
@@ -186,7 +186,7 @@ class OwnWorkers:
             raise MalformedBytes("the input contains different data sets than the job lists", field="data")
         return guest._replace(blocks=partial(MemberData(self._node).block, sets)) if sets else guest
 
-    async def _blob(self, name: Digest) -> bytes:
+    async def _load_blob(self, name: Digest) -> bytes:
         if (data := await self._node.ports.blobs.get(name)) is None:
             raise UnknownBlob(f"the blob {name.hex()[:16]} is not on the node's disk", field="blob")
         return data

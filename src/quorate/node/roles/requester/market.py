@@ -33,12 +33,12 @@ _ORDERS: Mapping[MarketOrder, Callable[[MarketOffer], object]] = {
 
 
 async def market(requester: Requester, only: MarketFilter, by: MarketOrder) -> MarketView:
-    node, wanted = requester.node, _wanted(only)
+    node, wanted = requester.node, _build_search(only)
     auctions, _ = await asyncio.gather(
         requester.auctions.open(wanted, only.pays_micro), requester.finder.survey(wanted)
     )
     listings = requester.market.offering(wanted, node.ports.clock.now_ms())
-    rows = sorted((_row(requester, one, wanted) for one in listings), key=lambda one: (one.name, one.node))
+    rows = sorted((_build_offer_row(requester, one, wanted) for one in listings), key=lambda one: (one.name, one.node))
     return MarketView(
         offers=tuple(sorted(rows, key=_ORDERS[by])),  # type: ignore[arg-type]
         medians=medians(listings),
@@ -47,14 +47,14 @@ async def market(requester: Requester, only: MarketFilter, by: MarketOrder) -> M
     )
 
 
-def _wanted(only: MarketFilter) -> Wanted:
+def _build_search(only: MarketFilter) -> Wanted:
     """Convert the filter to a search whose subject is the requirement that the fewest providers are likely to meet."""
     tiers = [tier_subject(name) for name in only.tiers if name not in _SERVED_BY_ALL]
     needs = tuple(filter(None, (only.function and function_subject(only.function), *tiers, only.kind)))
     return Wanted(needs[0] if needs else ANY, only.regions, needs)
 
 
-def _row(requester: Requester, listing: Listing, wanted: Wanted) -> MarketOffer:
+def _build_offer_row(requester: Requester, listing: Listing, wanted: Wanted) -> MarketOffer:
     offer, market, sold = listing.offer, requester.market, dict(wares(listing.offer))
     member, prices = requester.node.members.get(offer.provider), sold.get(wanted.subject, offer.prices)
     return MarketOffer(

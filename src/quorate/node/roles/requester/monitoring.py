@@ -59,7 +59,7 @@ class MonitoringHandler:
         """Yield the job's view whenever it differs from the version `seen`, until the job is settled."""
         last = None
         with self._streaming():
-            while (last is None or last.stage != "done") and (state := self._saved(job)):
+            while (last is None or last.stage != "done") and (state := self._get_saved_state(job)):
                 if state is not last:
                     last = state
                     view = view_of(state, self._now_ms())
@@ -86,25 +86,25 @@ class MonitoringHandler:
         return self._changes(accounts, cursor)
 
     async def _changes(self, accounts: Accounts, cursor: int) -> AsyncGenerator[JobChange, None]:
-        due_ms = 0
+        keepalive_ms = 0
         with self._streaming():
             while True:
-                if self._node.now() >= due_ms:
+                if self._node.now() >= keepalive_ms:
                     yield JobChange(f"{cursor:016x}")
-                    due_ms = self._node.now() + 1000 * QUIET_S
+                    keepalive_ms = self._node.now() + 1000 * QUIET_S
                 if not self._feed.knows(cursor):
                     return
-                portion, cursor = self._feed.after(cursor, accounts)
-                for mark, job in portion:
-                    if state := self._saved(job):
+                batch, cursor = self._feed.after(cursor, accounts)
+                for mark, job in batch:
+                    if state := self._get_saved_state(job):
                         yield JobChange(f"{mark:016x}", view_of(state, self._now_ms(), notes=False))
                     await asyncio.sleep(0)
                 if not self._feed.is_beyond(cursor):
                     topics = (EVERY_JOB,) if accounts is None else tuple(accounts)
-                    await self._feed.next_change(topics, (due_ms - self._node.now()) / 1000)
+                    await self._feed.next_change(topics, (keepalive_ms - self._node.now()) / 1000)
                 await asyncio.sleep(GATHER_S)
 
-    def _saved(self, job: JobId) -> JobState | None:
+    def _get_saved_state(self, job: JobId) -> JobState | None:
         return self._feed.open_state(job) or self._requester.history.get(job)
 
     @contextlib.contextmanager
