@@ -1,14 +1,14 @@
-"""The configuration of one process, from `config.json` in its folder. The names of fields end with their units.
+"""The configuration of one process, from `config.json` in its directory. Field names end with their units.
 
 QUORATE_HOME/
-  format                    the number of this layout, and the release that wrote it
+  format                    the version of this layout, and the release that wrote it
   network.cbor              the genesis; its digest is the network id
-  authority.pem             the certificate of the desk that admitted this machine, or with authority.key of its own
-  client/                   the user's identity key and vault (client-2/ ... of further users)
+  authority.pem             the certificate of the authority that admitted this machine (its own with authority.key)
+  client/                   the user's identity key and vault (client-2/ ... for further users)
   node/                     the requester's node, or the only process of a machine that has joined
-  sequencer/  provider-1/   one folder for each further process: keys, certificate, store, blobs, log, door.sock
+  sequencer/  provider-1/   one directory for each further process: keys, certificate, store, blobs, log, API socket
   artefacts/ artefact.key   the machine code that the providers have compiled, and the key that authenticates it
-  warm/                     the sockets of the processes that keep the commands for jobs loaded
+  warm/                     the sockets of the background processes that keep the job commands preloaded
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
 BASE_MICRO, MEGA_FUEL_MICRO = 100, 10
 HOSTING_MICRO = 25, 5, 20
-"""The usual prices of a run and of a million of fuel, for programs and for functions."""
+"""Default prices, here and above: per run and per million fuel, and for hosting (see `NodeConfig.hosting_micro`)."""
 SETTINGS_BYTES_MAX = 1 << 20
 _T = TypeVar("_T")
 HANDOVER_CONSENT = "handover.consent"
-"""A sequencer hands over only while this file is in its directory. It is separate from the settings, because a
-withdrawal that comes too late must leave the validator what it needs."""
+"""A sequencer hands the ledger over to validators only while this file is in its directory. It is separate from the
+settings, because the validator still needs those if the consent is withdrawn too late."""
 CONTINUE_CONSENT = "continue.consent"
-"""A waiting sequencer that finds this file in its directory removes it, and stops waiting for its keepers."""
+"""A sequencer that finds this file in its directory removes it, and stops waiting for the nodes with ledger copies."""
 CONSENT_S = 5
 RECOVERY_WRITTEN = "recovery.written"
 REPLACED = "replaced"
@@ -53,8 +53,8 @@ GATEWAY_SOCKET = "gate.sock"
 
 
 class TcpListener(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """An API listener at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. Pages of
-    `origins` may use it from a browser."""
+    """An API listener at HOST:PORT, or none if `address` is empty. `certificate` and `key` are paths. `origins` lists
+    the web origins that may call it from a browser."""
 
     address: str = ""
     certificate: str = ""
@@ -63,14 +63,15 @@ class TcpListener(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The settings of one process. Other paths follow from `home` and `name`. A `stated_` figure offers less than is
-    measured; 0 offers all. The pool keeps `warm_workers` and grows to `slots`.
-    `contract_engine` runs bytecode contracts; restart the process after changing it.
-    `providers_here` is how many providers share the memory and the disk of this machine. One guest may have the whole
-    share of its provider, and at most `guest_memory_bytes_max`. If less than `free_bytes_min` bytes are free on its
-    disk, the node takes no new work, because running work needs the rest. The node keeps everything for at least
-    `keep_days`, also what it would remove earlier. All data sets together take at most `data_bytes_max`. A new home
-    sets both caps so high that only the machine limits memory and data sets."""
+    """The settings of one process. Other paths are derived from `home` and `name`.
+
+    A `stated_` field lowers the capacity that a provider offers; 0 offers all that was measured. The worker pool keeps
+    `warm_workers` processes and grows to `slots`. `contract_engine` runs bytecode contracts; a change needs a restart.
+    `providers_here` is how many providers share the memory and the disk of this machine. One guest may use its
+    provider's whole share, up to `guest_memory_bytes_max`. All data sets together take at most `data_bytes_max`. A new
+    home sets both caps so high that only the machine limits them. With less than `free_bytes_min` free on its disk, the
+    node accepts no new work, because running work needs the rest. It keeps all data for at least `keep_days`.
+    """
 
     roles: tuple[str, ...]
     """Names from `ROLES` in `node/wiring.py`."""
@@ -80,15 +81,15 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     """Empty for a node that only dials out, as behind NAT."""
     connect: tuple[str, ...]
     links: tuple[LinkKind, ...] = ("tls",)
-    """It listens for each of these, and dials with the first."""
+    """The kinds of link on which the node listens. It dials out with the first."""
     hub: bool = False
-    """Whether this node carries the messages of others, in a network with hubs. There, only hubs listen."""
+    """Whether this node relays the messages of other nodes. In a network with hubs, only hubs listen."""
     desk: str = ""
     """HOST:PORT of the authority's admission endpoint, where certificates are renewed. Invitations name it."""
     desk_listen: str = ""
     """Where the authority opens its admission endpoint, if that differs from `desk`, as behind a forwarded port."""
     one_port: bool = False
-    """Whether other machines reach this hub through the port of `desk`, and are not told of `listen`."""
+    """Whether other machines reach this hub through the admission port (`desk`); `listen` is then not announced."""
     listen_is_chosen: bool = False
     """Whether a joined node chooses `listen` itself, by the rules of `chosen_address.py`."""
     region: str = "local"
@@ -96,7 +97,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     device_profile: str = ""
     """A name from `model/nodes/device_profiles.py`, or empty."""
     yield_to: Literal["all", "desktop"] | msgspec.UnsetType = msgspec.UNSET
-    """Jobs get only the processor time that these programs leave. It is saved only if set, for earlier releases."""
+    """Jobs get only the processor time that these programs leave idle. Earlier releases need the field left unset."""
     slots: int = 2
     warm_workers: Annotated[int, msgspec.Meta(ge=1)] = 1
     providers_here: int = 1
@@ -109,36 +110,36 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     per_mega_fuel_micro: int = MEGA_FUEL_MICRO
     attempt_micro: int = 20
     prove_micro: tuple[Count, ...] = (1_000, 2_000, 6_000, 20_000, 80_000)
-    """The price of a proof of 2^10, 2^12, 2^14, 2^16 and 2^18 rows. Without them, a provider makes no proofs."""
+    """The prices of proofs of 2^10, 2^12, 2^14, 2^16 and 2^18 rows. If this is empty, the provider makes no proofs."""
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
-    """A job on shares, or of another named privacy tier, costs so many thousandths of these prices."""
+    """The price factor, in thousandths, for a job on secret shares or with another named privacy tier."""
     hosting_micro: tuple[Count, Count, Count] = HOSTING_MICRO
-    """What a seat in a service costs: a minute with a message, 10^9 of fuel, and a mebibyte for a day."""
+    """The prices of hosting a service replica: per minute with traffic, per 10^9 fuel, and per mebibyte and day."""
     uptime_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 0
-    """In how many thousandths of all hours a provider promises to be there. Further missed hours cost it."""
+    """The share of all hours, in thousandths, that a provider promises to be online. It is fined for missing more."""
     free_bytes_min: Count = 64 * MIB
     data_bytes_max: Count = 128 * 1024 * MIB
     keep_days: Count = 0
     containers: bool = False
-    """Whether a provider runs containers. Only its kernel stands between them and the machine."""
+    """Whether a provider runs containers, which only the kernel isolates from the host."""
     runs_jobs: bool = False
-    """Whether a requester's node runs the jobs of its owner itself. One with the provider's role always does."""
+    """Whether a requester's node runs its owner's jobs itself. A node with the provider role always does."""
     sim_enclave: bool = False
     """Whether a provider offers a SIMULATED enclave, which protects nothing from its operator."""
     hardware_enclave: str = ""
-    """If not empty, a provider offers its SEV-SNP or TDX guest as an enclave. This folder has the vendor's files."""
+    """The directory with the vendor's files. If it is set, a provider offers its SEV-SNP or TDX VM as an enclave."""
     engine_listen: str = ""
-    """HOST:PORT at which the CometBFT of a validator hears those of the others."""
+    """HOST:PORT at which a validator's CometBFT process listens for its peers."""
     engine_program: str = ""
-    """Where `cometbft` was found. A service has another PATH than the shell in which the machine joined."""
+    """The path of `cometbft`, saved because a system service has a different PATH from the shell that ran the join."""
     bucket: str = ""
-    """Where copies of the blobs go. The file `bucket.key` has the id of a key and its secret, on two lines."""
+    """The bucket for copies of the blobs. The file `bucket.key` has an access key's id and secret, on two lines."""
     bucket_region: str = BUCKET_REGION
     ray: str = ""
     """HOST:PORT of the Ray cluster on which a provider runs its guests."""
     door: TcpListener = TcpListener()
     gateway_port: Annotated[int, msgspec.Meta(ge=0, le=65_535)] = GATEWAY_PORT
-    """Where the node shows services on 127.0.0.1, once it is asked to. 0 takes a free port."""
+    """The port on 127.0.0.1 of the gateway for services, which starts on request. 0 picks a free port."""
     wire_log: bool = False
 
     @property
@@ -147,13 +148,13 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 def home_folder(given: str = "") -> Path:
-    """QUORATE_HOME, or the XDG data folder. Raises OtherVersion if this release cannot use it as it is."""
+    """Return `given`, QUORATE_HOME or the default home. Raise OtherVersion if this release cannot use its format."""
     require_usable(home := Path(home_path(given)))
     return home
 
 
 def home_of_any_age() -> Path:
-    """For the commands that stop or migrate a home of release 0.1.0. A newer one still raises OtherVersion."""
+    """Return the home even if release 0.1.0 wrote it, to stop or migrate it. Raise OtherVersion if it is too new."""
     format_of(home := Path(home_path()))
     return home
 
@@ -177,7 +178,7 @@ def load_config(path: Path) -> NodeConfig:
 
 
 def read_settings(path: Path, kind: type[_T], field: str, fix: str = "correct the file") -> _T:
-    """A JSON file of the home that its owner may have edited. Raises InvalidField or TooLarge."""
+    """Parse a JSON settings file that the user may have edited. Raise InvalidField or TooLarge."""
     try:
         return msgspec.json.decode(read_text(path, field, SETTINGS_BYTES_MAX, fix), type=kind)
     except UnreadableFile as fault:
@@ -187,7 +188,7 @@ def read_settings(path: Path, kind: type[_T], field: str, fix: str = "correct th
 
 
 def api_url(folder: Path) -> str:
-    """Where the process of this folder has answered on TCP since its last start. Empty if nowhere."""
+    """Return the TCP URL of the API that the process in `folder` opened at its last start, or an empty string."""
     try:
         return (folder / API_URL).read_text(errors="replace").strip()
     except OSError:
@@ -195,8 +196,8 @@ def api_url(folder: Path) -> str:
 
 
 def load_genesis(home: Path) -> Genesis:
-    """The genesis of the network under `home`. Raises NoNetwork if there is none, and OtherVersion if it has another
-    version of the protocol, or the home another format."""
+    """Return the genesis of the network under `home`. Raise NoNetwork if there is none, and OtherVersion if this
+    release does not support its protocol version or the home's format."""
     require_usable(home)
     try:
         data = (home / "network.cbor").read_bytes()
@@ -211,7 +212,7 @@ def load_genesis(home: Path) -> Genesis:
 
 
 def check_socket_path(path: Path) -> None:
-    """Raises PathTooLong if the operating system would refuse the path or cut it off."""
+    """Raise PathTooLong if the operating system would refuse or truncate the socket path."""
     size = len(os.fsencode(path))
     if size > SOCKET_PATH_BYTES_MAX:
         raise PathTooLong(

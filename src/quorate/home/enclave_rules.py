@@ -1,4 +1,4 @@
-"""Reads the rules of this machine for enclaves. They are read at each use, so a change holds at once."""
+"""Reads this machine's rules for accepting enclaves. The file is read at each use, so a change applies at once."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.files.saved_text import read_text
 
 
 def require_family(family: str, home: Path) -> None:
-    """Raises BrokenFamily if the rules under `home` refuse the enclaves of a job."""
+    """Raise BrokenFamily if the rules under `home` refuse this family of enclaves."""
     rules = with_rules_of(home, EvidencePolicy())
     for refused in rules.refused:
         if refused == family:
@@ -19,6 +19,7 @@ def require_family(family: str, home: Path) -> None:
 
 
 def with_rules_of(home: Path, policy: EvidencePolicy) -> EvidencePolicy:
+    """Return `policy`, restricted further by the rules file under `home` if there is one."""
     path = home / RULES_FILE
     try:
         path.stat()

@@ -1,7 +1,7 @@
-"""The format version of a home. `deployment/migration.py` brings an older one up to date.
+"""The format version of a home. `deployment/migration.py` brings an older home up to date.
 
-The file `format` has two lines, such as `format 3` and `release 0.3.0`. Later releases must keep these two, so that
-this one can name them. Releases 0.1.0 and 0.2.0 wrote no such file.
+The file `format` has two lines, such as `format 3` and `release 0.3.0`. Later releases must keep these two lines, so
+that this release can name the newer one in its error. Releases 0.1.0 and 0.2.0 wrote no such file.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from quorate.model.serialization.codec import entry_in, type_tag_in
 
 FORMAT_BYTES_MAX = 256
 CARRIED = ".carried"
-"""A complete home of today that waits to replace the files of release 0.1.0."""
+"""The directory in which a migration stages the converted home, before it replaces the files of release 0.1.0."""
 
 
 class Format(NamedTuple):
-    """`release` is the one that wrote the number."""
+    """A format number, and the release that wrote it."""
 
     number: int
     release: str
@@ -36,7 +36,7 @@ FIRST, SECOND, TODAY = Format(1, "0.1.0"), Format(2, "0.2.0"), Format(FORMAT, __
 
 
 def format_in(text: bytes, what: str, field: str) -> Format:
-    """Reads the file `format` of `what`. Raises OtherVersion unless this release knows that format."""
+    """Parse the contents of a `format` file, or raise OtherVersion. `what` names the file's owner in the error."""
     found = re.match(rb"format ([0-9]{1,9})\nrelease ([!-~]{1,40})\n", text)
     if not found or int(found[1]) < SECOND.number:
         fix = f"use the release that wrote it; if the file `{FORMAT_FILE}` is damaged, restore it from a backup"
@@ -51,7 +51,7 @@ def format_in(text: bytes, what: str, field: str) -> Format:
 
 
 def format_of(home: Path) -> Format:
-    """Raises OtherVersion for a newer or unknown one. A folder that has nothing yet counts as SECOND."""
+    """Return the format of `home`, or SECOND for an empty directory. Raise OtherVersion if it is newer or unknown."""
     try:
         with (home / FORMAT_FILE).open("rb") as file:
             text = file.read(FORMAT_BYTES_MAX)
@@ -65,7 +65,7 @@ def format_of(home: Path) -> Format:
 
 
 def _is_first(home: Path) -> bool:
-    """Values of 0.1.0 lack fields that all later ones have. A damaged file is left to its reader, which says so."""
+    """Return whether release 0.1.0 wrote `home`, whose files then lack later fields. Damaged files are skipped."""
     if os.path.exists(home / CARRIED):
         return True
     for name, type_tag, later in (
@@ -81,7 +81,7 @@ def _is_first(home: Path) -> bool:
 
 
 def require_usable(home: Path) -> None:
-    """Raises OtherVersion unless commands can work on `home` as it is."""
+    """Raise OtherVersion unless commands can use `home` without a migration."""
     if format_of(home) == FIRST:
         half = ", and its migration has not finished" if (home / CARRIED).exists() else ""
         said = f"{home} was written by release {FIRST.release}{half}"
@@ -89,6 +89,6 @@ def require_usable(home: Path) -> None:
 
 
 def write_format(home: Path) -> None:
-    from quorate.files.private import replace_file  # every command loads this file, and few write
+    from quorate.files.private import replace_file  # imported here, because few commands write the file
 
     replace_file(home / FORMAT_FILE, TODAY.text())

@@ -1,19 +1,19 @@
-"""The path of QUORATE_HOME. Every command asks this before it loads anything else, so this file imports only `os`."""
+"""The paths under QUORATE_HOME. Every command loads this module before any other, so it imports only `os`."""
 
 from __future__ import annotations
 
 import os
 
 DOOR = "node/door.sock"
-"""The socket of the user's node under QUORATE_HOME."""
+"""The API socket of the user's node, relative to QUORATE_HOME."""
 FIRST_JOBS = "node/release-0.1.0"
-"""The finished jobs of a home that came from that release (`legacy/archive.py`)."""
+"""The archive of finished jobs in a home that was migrated from release 0.1.0 (`legacy/archive.py`)."""
 WARM = "warm"
-"""The folder under QUORATE_HOME with the sockets and records of warm processes (`cli/warm/`)."""
+"""The directory with the sockets and records of warm processes, which keep the command line preloaded (`cli/warm/`)."""
 AGENTS, MAIN_AGENT, AGENT_SOCKET = "agents", "main", "agent.sock"
-"""Each agent has a folder with its socket in `agents`. The node relays to the one named `main`."""
+"""Each agent has a directory with its socket under `agents`. The node relays requests to the agent named `main`."""
 FORMAT, FORMAT_FILE = 3, "format"
-"""The number of today's layout, and the file that has it (`home/home_format.py`)."""
+"""The current version of the home's layout, and the file that records it (`home/home_format.py`)."""
 
 
 def default_home_path() -> str:
@@ -22,13 +22,14 @@ def default_home_path() -> str:
 
 
 def home_path(given: str = "") -> str:
-    """`given`, else QUORATE_HOME, else the XDG data folder. The path is absolute."""
+    """Return the absolute path of the home: `given`, else QUORATE_HOME, else the XDG data directory."""
     path = given or os.environ.get("QUORATE_HOME") or default_home_path()
     if os.path.isabs(path):
         return path
     from quorate.files.tilde import expanded
 
-    if ":/" in path and not os.path.isdir(path):  # releases took a URL as a name, and keys may lie there
+    # earlier releases used a URL as a directory name, so keys may be there
+    if ":/" in path and not os.path.isdir(path):
         from quorate.files.local_paths import require_local
 
         require_local(path, "home")
@@ -36,28 +37,28 @@ def home_path(given: str = "") -> str:
 
 
 def is_local(home: str) -> bool:
-    """Whether `quorate localnet up` has made this site: only then do providers have folders of their own."""
+    """Return whether `quorate localnet up` created this home: only then do providers have their own directories."""
     return os.path.isdir(os.path.join(home, "provider-1"))
 
 
 def spans_machines(home: str) -> bool:
-    """Whether `quorate network create` or `quorate node join` has made this site."""
+    """Return whether `quorate network create` or `quorate node join` created this home."""
     return os.path.exists(os.path.join(home, "network.cbor")) and not is_local(home)
 
 
 def has_no_user(home: str) -> bool:
-    """Whether this machine has joined in a role that submits no jobs, such as that of a provider."""
+    """Return whether this machine has joined in a role that submits no jobs, such as provider."""
     has_node = os.path.exists(os.path.join(home, "node", "config.json"))
     return has_node and spans_machines(home) and not os.path.exists(os.path.join(home, "client"))
 
 
 def is_of_tenant(home: str) -> bool:
-    """Whether `quorate tenant join` has made this home: it has keys and the address of an API, but no node."""
+    """Return whether `quorate tenant join` created this home: it has keys and the address of an API, but no node."""
     return os.path.exists(os.path.join(home, "client", "door.json")) and not os.path.isdir(os.path.join(home, "node"))
 
 
 def start_command(home: object) -> str:
-    """The command that starts the site under `home`, for the fix of an error."""
+    """Return the command that starts the processes of `home`, for use in the fix of an error."""
     return "quorate node start" if spans_machines(str(home)) else "quorate localnet up"
 
 
@@ -74,5 +75,5 @@ def has_todays_format(home: str) -> bool:
 
 
 def has_listener(home: str) -> bool:
-    """Whether the user's node has opened its API under `home`."""
+    """Return whether the API socket of the user's node exists under `home`."""
     return os.path.exists(os.path.join(home, DOOR))

@@ -25,8 +25,8 @@ RECORD = "localnet.json"
 SUPERVISOR = "supervisor.json"
 LAST_ERROR = "error.json"
 ENTRY = ("-P", "-m", "quorate.api.node_process")
-"""The arguments with which Python starts a process of the network. The path of its configuration follows. With -P,
-Python imports nothing from the working folder, which may have files of the user."""
+"""The Python arguments that start a process of the network. The path of its configuration follows. With -P, Python
+imports nothing from the working directory, which may contain the user's files."""
 SUPERVISOR_ENTRY = ("-P", "-m", "quorate.node.deployment.supervisor")
 TOGETHER_ENTRY = ("-P", "-m", "quorate.api.localnet_process")
 STOP_TIMEOUT_S = 6.0
@@ -37,7 +37,7 @@ LINE_CHARACTERS_MAX = 300
 
 
 class LastError(msgspec.Struct, frozen=True):
-    """The error with which a process has given up. `kind` is the name of its class."""
+    """The error with which a process exited. `kind` is the name of the exception class."""
 
     kind: str
     message: str
@@ -47,7 +47,7 @@ class LastError(msgspec.Struct, frozen=True):
 
 
 class ProcessEnd(msgspec.Struct, frozen=True):
-    """An unexpected end of a process: its time (civil time), how long the process had run, its cause, and the last line
+    """An unexpected exit of a process: its wall-clock time, how long the process had run, the cause, and the last line
     of its log."""
 
     at_ms: int
@@ -68,8 +68,8 @@ class ProcessHost(msgspec.Struct, frozen=True):
 
 class Process(msgspec.Struct, frozen=True):
     """One process of the network. `started` is its start time from the kernel, in clock ticks since boot. Before its
-    first start, `pid` and `started` are 0. `ends` counts its unexpected ends. `release` is the one that started the
-    deployment; 0.2.0 did not write it. `host` is where it was started; 0.3.0 did not write it."""
+    first start, `pid` and `started` are 0. `ends` counts its unexpected exits. `release` is the Quorate version that
+    started it (not recorded by 0.2.0). `host` is where it was started (not recorded by 0.3.0)."""
 
     name: str
     role: str
@@ -118,7 +118,7 @@ def recorded_supervisor(home: Path) -> Process:
 
 
 def recorded(home: Path) -> tuple[Process, ...]:
-    """The recorded processes under `home`. Empty if no network was started."""
+    """Return the recorded processes under `home`, or an empty tuple if no network was started."""
     try:
         return msgspec.json.decode((home / RECORD).read_bytes(), type=tuple[Process, ...])
     except (OSError, msgspec.MsgspecError):
@@ -126,23 +126,23 @@ def recorded(home: Path) -> tuple[Process, ...]:
 
 
 def record(home: Path, processes: Sequence[Process]) -> None:
-    """Replaces the record. If that fails, it raises OSError and the old record stays."""
+    """Replace the record of the processes atomically. On failure, raise OSError and keep the old record."""
     with open_replacement(home / RECORD, sync=None, draft=home / f"{RECORD}.new") as file:
         file.write(msgspec.json.encode(processes))
 
 
 def warm_processes(home: Path) -> list[Process]:
-    """The living warm processes of the command line. They have a record of their own, in their folder."""
+    """Return the running processes that keep the command line preloaded. They have their own record, in `WARM`."""
     return [process for process in recorded(home / WARM) if is_alive(process)]
 
 
 def record_warm(home: Path, pid: int) -> None:
-    """Adds a warm process to their record. The caller holds the lock of their folder."""
+    """Add a process to the record of warm processes. The caller must hold the lock of the `WARM` directory."""
     record(home / WARM, [*warm_processes(home), mark_started(Process(WARM, WARM, 0), pid)])
 
 
 def spawn(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> tuple[Process, subprocess.Popen[bytes]]:
-    """Starts `process` in its own session, so that neither Ctrl-C nor the end of the terminal stops it."""
+    """Start `process` in its own session, so that neither Ctrl-C nor closing the terminal stops it."""
     folder = home / process.name
     (folder / LAST_ERROR).unlink(missing_ok=True)
     with (folder / "log.txt").open("ab") as log:
@@ -158,7 +158,7 @@ def spawn(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> tuple[P
 
 
 def move_in(folder: Path) -> None:
-    """Gives a fork what `spawn` gives a new process. `ps` and `top` show it by the name of its folder."""
+    """Give a forked process the session, directory and log that `spawn` sets up, and name it for `ps` and `top`."""
     os.setsid()
     os.chdir(folder)
     (folder / LAST_ERROR).unlink(missing_ok=True)
@@ -166,11 +166,11 @@ def move_in(folder: Path) -> None:
         for number, file in enumerate((nothing, log, log)):
             os.dup2(file.fileno(), number)
     with contextlib.suppress(OSError):
-        Path("/proc/self/comm").write_text(f"q-{folder.name}")  # `killall node` means another program
+        Path("/proc/self/comm").write_text(f"q-{folder.name}")  # the prefix keeps `killall node` from matching
 
 
 def stop(running: Sequence[Process]) -> None:
-    """Asks the processes to end, and kills those that do not end in time."""
+    """Send SIGTERM to the processes, and kill those that do not exit in time."""
     for process in running:
         _signal(process, signal.SIGTERM)
     deadline = time.monotonic() + STOP_TIMEOUT_S
@@ -191,7 +191,7 @@ def _signal(process: Process, number: signal.Signals) -> None:
 def is_alive(process: Process) -> bool:
     if is_elsewhere(process):
         return False
-    # Wait for the child, because an ended child stays a zombie until then.
+    # Reap the process if it is our child, because it stays a zombie until then.
     with contextlib.suppress(ChildProcessError):
         if process.pid:
             os.waitpid(process.pid, os.WNOHANG)
@@ -199,8 +199,8 @@ def is_alive(process: Process) -> bool:
 
 
 def start_time(pid: int) -> int:
-    """The start time of a process from the kernel (proc(5), stat field 22). 0 if there is no such process or it is a
-    zombie. A zombie still has its files and locks until its last thread has ended (field 20)."""
+    """Return the kernel's start time of a process (proc(5), stat field 22), or 0 if it is gone or a zombie. A zombie
+    with live threads (field 20) counts as running, because it still holds its files and locks."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     except OSError:
@@ -209,7 +209,7 @@ def start_time(pid: int) -> int:
 
 
 def leave_error(folder: Path, error: LastError) -> None:
-    """On a full disk, the supervisor only learns the exit status."""
+    """Save `error` for the supervisor. If the write fails, as on a full disk, only the exit status is reported."""
     with contextlib.suppress(OSError):
         (folder / LAST_ERROR).write_bytes(msgspec.json.encode(error))
 
@@ -222,7 +222,7 @@ def last_error(folder: Path) -> LastError | None:
 
 
 def last_line(folder: Path) -> str:
-    """The last line that the process in `folder` wrote to its log. Empty if it wrote nothing."""
+    """Return the last line that the process in `folder` wrote to its log, or an empty string."""
     for name in ("log.txt", "log.txt.1"):
         with contextlib.suppress(OSError):
             if lines := _tail(folder / name, LOG_TAIL_BYTES).decode(errors="replace").strip().splitlines():
@@ -231,12 +231,12 @@ def last_line(folder: Path) -> str:
 
 
 def rotate(log: Path) -> bool:
-    """Moves the end of a long log into NAME.1, and says whether it did. As `copytruncate` of logrotate, because
-    processes and their libraries keep the file open: a line that comes between the two steps is lost."""
+    """Copy the end of an oversized log to NAME.1, truncate the log, and return whether that happened. The file is not
+    renamed, because processes keep it open. As with logrotate's `copytruncate`, a line written in between is lost."""
     try:
         if log.stat().st_size <= LOG_BYTES_MAX:
             return False
-        with contextlib.suppress(OSError):  # on a full disk, room matters more
+        with contextlib.suppress(OSError):  # on a full disk, freeing space matters more than the copy
             log.with_name(f"{log.name}.1").write_bytes(_tail(log, 2 * LOG_BYTES_MAX))
         os.truncate(log, 0)
     except OSError:

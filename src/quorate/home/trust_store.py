@@ -1,11 +1,11 @@
-"""The folder `credentials` under QUORATE_HOME. Nodes, agents and commands of one machine all read it.
+"""The directory `credentials` under QUORATE_HOME. All nodes, agents and commands of one machine read it.
 
     <digest>.did.json    the DID document of one did:web
-    <digest>.list        a status list; older ones stay, for checks as of an earlier time
+    <digest>.list        a status list; older lists are kept, for checks as of an earlier time
     <id>.held            a credential, with all the claims that this machine was given
-    <id>.shown           the presentation that a node of this machine names in its offers
+    <id>.shown           a presentation that a node of this machine includes in its offers
 
-A file here makes nobody trusted. Policies and clauses name the issuers that count.
+Storing a file here does not make its issuer trusted: policies and clauses name the trusted issuers.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ def _name(text: str) -> str:
 
 
 class TrustStore:
-    """Reads a file again only if it has changed."""
+    """Reads and writes the files of that directory. DID documents and status lists are cached until they change."""
 
     def __init__(self, home: Path) -> None:
         self.path = home / "credentials"
@@ -77,7 +77,8 @@ class TrustStore:
         return tuple(sorted(found))
 
     def _read(self, ending: str, read: Callable[[bytes], _T]) -> list[_T]:
-        """A file that cannot be read is an error: it may be the list with a revocation."""
+        """Parse all files with this ending. An unreadable file raises BadCredential, because it may hold a
+        revocation."""
         found = []
         for name, _, _ in self._entries(ending):
             try:
@@ -94,7 +95,7 @@ class TrustStore:
         return found
 
     def trust(self) -> TrustFiles:
-        """The same object, as long as no document and no list has changed."""
+        """Return the DID documents and status lists. The same object is returned until one of their files changes."""
         if (seen := self._entries(".did.json", ".list")) != self._seen:
             documents = {one.id: one for one in self._read(".did.json", read_document)}
             self._trust = TrustFiles(documents, tuple(self._read(".list", _list)))
@@ -108,12 +109,12 @@ class TrustStore:
         return [one for one in self._read(".shown", _credential) if subject in ("", read_credential(one).fields.sub)]
 
     def of_person(self, person: str, issuers: Collection[str], now_ms: int) -> IssuersClaims:
-        """What these issuers vouch for. While a file is damaged, nothing is proven."""
+        """Return the claims of `issuers` about `person`. If a stored file is damaged, return no claims."""
         with suppress(BadCredential):
             return claims_of(holding(self.held(person), person, self.trust(), issuers, now_ms).values(), "person")
         return {}
 
-    # Changes
+    # Writing
 
     def _write(self, name: str, data: bytes) -> None:
         try:
@@ -123,7 +124,7 @@ class TrustStore:
         replace_file(self.path / name, data)
 
     def add(self, data: bytes, now_ms: int) -> str:
-        """Takes a DID document, a status list or a credential, and says which it was."""
+        """Store a DID document, a status list or a credential, and return a description of what was stored."""
         text = _text(data)
         if text.startswith("{"):
             self.add_document(document := read_document(data))
@@ -140,14 +141,14 @@ class TrustStore:
         self._write(f"{_name(document.id)}.did.json", document_bytes(document))
 
     def hold(self, credential: str, now_ms: int) -> str:
-        """A presentation does not take the place of a copy with more claims."""
+        """Verify and store a credential, and return its id. A stored copy with more claims is not overwritten."""
         name = signed_content(credential, self.trust().documents, now_ms).id
         if not any(read_credential(one).id == name and len(one) > len(credential) for one in self.held()):
             self._write(f"{name}.held", credential.encode())
         return name
 
     def show(self, credential: str, claims: Collection[str], now_ms: int) -> str:
-        """Makes a presentation of a credential that holds. One about a node goes into the offers of that node."""
+        """Return a verified presentation of `claims`. A presentation about a node is also stored, for its offers."""
         name, _, fields = read_credential(presentation := presented(credential, claims))
         proved(presentation, self.trust(), [fields.iss], now_ms)
         if fields.vct == f"{TYPE_PREFIX}node":

@@ -1,5 +1,5 @@
-"""The values that parties exchange. Each is frozen and has exactly one byte form (`codec`).
+"""The values that parties exchange. Each is immutable and has exactly one byte encoding (`serialization/codec.py`).
 
-A job passes through `offer`, `job`, `agreement`, `assignment`, `claim`, `verdict`, `settlement` and `outcome`.
-Files that end in `views` hold what travels only as JSON. Docstrings of types are published in docs/spec/values.json.
+A job passes through `offer`, `job`, `agreement`, `assignment`, `claim`, `verdict`, `settlement` and `outcome`. Files
+named `*views` hold the types that are sent only as JSON. Docstrings of types are published in docs/spec/values.json.
 """

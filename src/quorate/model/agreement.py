@@ -1,5 +1,5 @@
-"""Agreement: joins a job with a roster of offers and the terms. EscrowOpened: the ledger's answer that the escrow is
-open (protocol messages 3 and 4)."""
+"""The agreement, which binds a job to its terms and to a roster of offers, and the ledger's confirmation that the
+escrow is open (protocol messages 3 and 4)."""
 
 from typing import Annotated, Literal
 
@@ -27,8 +27,8 @@ from quorate.model.units import (
 
 
 class RosterEntry(Part, frozen=True):
-    """One valid offer, operator and neighbourhood of its provider according to the ledger, and its weight in the
-    draw, which follows from load, reputation and price (`market.matching`)."""
+    """One valid offer, with the operator and neighbourhood that the ledger records for its provider. `weight` is its
+    weight in the draw, which is computed from load, reputation and price (`market.matching`)."""
 
     offer: Hash
     provider: Node
@@ -52,16 +52,20 @@ class LedgerTrust(Part, frozen=True):
 
 
 class Agreement(Value, frozen=True, tag="agreement"):
-    """The terms of one job. `price_max_micro` is the most that one agreeing member is paid. The escrow covers K x price
-    and the attempt fees of all rounds. A member or the requester's side loses `bond_micro` for proven misbehaviour.
-    `proof` always says how many members must agree, even if the job leaves this to the network. `audit_commitment`
-    fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
-    (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the
-    ledger names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the
-    draw takes one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave.
-    `channel` pays for the job, and the roster has only its payee. It is empty if an escrow pays. With
-    `pays_split_vote`, a job whose votes differ has a price also without a quorum (`verify.split_votes`). With
-    `clears_honest_votes`, the verdict does not list a vote for the accepted result as dissent in an earlier round."""
+    """The signed terms of one job.
+
+    - `price_max_micro` is the most that one agreeing member is paid. The escrow covers this price for each member and
+      the attempt fees of all rounds. A member or the requester's side loses `bond_micro` for proven misbehaviour.
+    - `proof` always states how many members must agree, even if the job leaves this to the network.
+    - `audit_commitment` fixes whether the job will be rerun, before any claim is made (R13).
+    - `engine` is empty if the members may use different engines (`execute.kinds`).
+    - `roster` is the digest of the roster. For a contract call it is the contract's id; the ledger picks the members.
+    - `results` is the number of agreeing members whose results must be delivered.
+    - `by_neighbourhood` draws at most one member per neighbourhood. If `attested`, each claim names enclave evidence.
+    - `channel` is the payment channel, whose payee is then the only provider in the roster. It is empty for an escrow.
+    - With `pays_split_vote`, members whose votes differ are paid even without a quorum (`verify.split_votes`).
+    - With `clears_honest_votes`, a vote for the accepted result in an earlier round is not listed as dissent.
+    """
 
     network: Hash
     job: Job32
@@ -88,14 +92,14 @@ class Agreement(Value, frozen=True, tag="agreement"):
 
     @property
     def is_joint(self) -> bool:
-        """Whether the members compute together, so that none has the whole result and none can be replaced."""
+        """Whether the members compute together, so that no member has the whole result or can be replaced."""
         return self.results > 1
 
 
 class PanelMembers(Part, frozen=True):
-    """The members of a contract call, chosen by the ledger from the contract's panel. `roster` has the members.
-    `beacon` puts them before all others of the `operators` in the draw. `passed_over` has providers that came earlier
-    in this order, but had no valid offer."""
+    """The members that the ledger chose for a contract call or a jury. `roster` lists them. `beacon` seeds the order of
+    the draw among `operators` operators. `passed_over` lists the providers that came earlier in this order, but had no
+    valid offer."""
 
     roster: Roster
     passed_over: Members

@@ -1,5 +1,5 @@
-"""Assignment: asks one member to run the job in one round, with the input key wrapped for this member. Also the small
-messages around it (protocol message 5)."""
+"""The assignment, which orders one member to run the job in one round and carries the input key wrapped for that
+member, and the small messages that go with it (protocol message 5)."""
 
 from typing import Annotated
 
@@ -14,8 +14,8 @@ from quorate.model.units import Count, Hash, Node, Word
 
 
 class Assignment(Value, frozen=True, tag="assignment"):
-    """Signed by the requester's node. `cohort` is a salted digest of the members that were drawn for the round. `wrap`
-    is the wrapped input key, and empty for a public job."""
+    """An order to one member to run the job, signed by the requester's node. `cohort` is a salted digest of the members
+    that were drawn for the round. `wrap` is the wrapped input key, and is empty for a public job."""
 
     network: Hash
     agreement: Hash
@@ -27,8 +27,8 @@ class Assignment(Value, frozen=True, tag="assignment"):
 
 class Brief(Value, frozen=True, tag="brief"):
     """Everything that a member needs to check its assignment: the signed job and agreement, the proof of the escrow,
-    and the roster. If a channel pays, `escrow` proves its opening, and `offer` is the one in the roster: the member
-    works out its pay from it."""
+    and the roster. If a payment channel pays, `escrow` proves that the channel was opened, and `offer` is the member's
+    offer in the roster, from which the member computes its pay."""
 
     job: Signed
     agreement: Signed
@@ -38,8 +38,8 @@ class Brief(Value, frozen=True, tag="brief"):
 
 
 class Ack(Value, frozen=True, tag="ack"):
-    """The member has received the assignment. It measures the run time with its own monotonic clock. If it will not run
-    the job, `refusal` says why."""
+    """A member's acknowledgement of its assignment. The member measures the run time with its own monotonic clock. If
+    it will not run the job, `refusal` gives the reason."""
 
     network: Hash
     agreement: Hash
@@ -50,9 +50,9 @@ class Ack(Value, frozen=True, tag="ack"):
 
 
 class Started(Value, frozen=True, tag="started"):
-    """The member has fetched and checked everything, and the guest runs. This ends the transfer clock and starts the
-    run clock. With `is_repeating`, the member is past the time limit, because it repeats a crashed run to find its
-    bill."""
+    """A member's notice that it has fetched and checked everything and started the guest. The transfer timeout ends and
+    the run timeout begins. `is_repeating` means that the member is past the time limit, because it is repeating a
+    crashed run to compute its bill."""
 
     network: Hash
     agreement: Hash
@@ -69,8 +69,8 @@ class CancelOrder(Value, frozen=True, tag="cancel_order"):
 
 
 class CancelAck(Value, frozen=True, tag="cancel_ack"):
-    """The member's answer to a cancellation. `started` says whether its guest had started. The member then earns the
-    attempt fee, or the price of its `use`. The requester's node gets this answer only after the guest has stopped."""
+    """A member's response to a cancellation, sent only after the guest has stopped. If the guest had `started`, the
+    member earns the attempt fee, or the price of its `use`."""
 
     network: Hash
     agreement: Hash

@@ -9,9 +9,9 @@ from quorate.model.units import KIB
 
 HardwareFamily = Literal["amd-snp", "intel-tdx", "intel-sgx", "nvidia-h100", "arm-cca", "sim-enclave"]
 VM_FAMILIES: tuple[HardwareFamily, ...] = ("amd-snp", "intel-tdx")
-"""The hardware in which a provider can run. Each is also the capability of such a provider."""
+"""The kinds of confidential VM in which a provider can run. Each name is also a capability in its offers."""
 UNTESTED = "never run on real hardware"
-"""Said wherever such an enclave or a TPM is used: the code for them is tested only against mocks."""
+"""The warning shown wherever such an enclave or a TPM is used, because their code is tested only against mocks."""
 REPORT_BYTES_MAX = 16 * KIB
 CERTIFICATE_BYTES_MAX = 4 * KIB
 CERTIFICATES_MAX = 8
@@ -19,8 +19,8 @@ COLLATERAL_BYTES_MAX = 64 * KIB
 
 
 class Attestation(Value, frozen=True, tag="attestation"):
-    """The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
-    chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty."""
+    """The evidence of one enclave. `certificates` are DER, in any order. `collateral` is the vendor's current status
+    data for its chips: Intel's JSON, or AMD's certificate revocation list. It may be empty."""
 
     size_max = 128 * KIB
 

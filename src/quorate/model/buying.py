@@ -1,4 +1,4 @@
-"""The ways to buy. A job says how it wants to buy (`Buy`), and an offer says how it keeps its machine (`Hold`)."""
+"""The ways to buy a run. A job states how it buys (`Buy`), and an offer states how it commits its machine (`Hold`)."""
 
 from typing import Annotated, Final, Literal, NamedTuple
 
@@ -8,10 +8,10 @@ from quorate.model.serialization.codec import Part
 from quorate.model.units import Micro, Millis, Ms
 
 Way = Literal["auction", "friend", "negotiate", "reserved", "stoppable"]
-"""The ways that need an `Ask`. A job without one buys `NOW`, at the standing prices."""
+"""The ways that need a request for offers (`Ask`). Any other job buys `NOW`, at the providers' posted prices."""
 NOW: Final = "now"
 ANSWER_MS = 30_000
-"""How long providers have to answer, unless the user says otherwise."""
+"""The default time that providers have to respond."""
 BATCH_JOBS_MAX = 256
 MACHINES_MAX = 64
 Jobs = Annotated[int, msgspec.Meta(ge=1, le=BATCH_JOBS_MAX)]
@@ -20,9 +20,9 @@ HoldKind = Literal["firm", "reserved", "stoppable"]
 
 
 class WayTraits(NamedTuple):
-    """`terms` are the fields of `Buy` that a user may give, and `needed` those that must be given. If a way
-    `is_of_one`, one provider runs the job unless the user names a proof. If it `is_free`, an offer with a price for the
-    job is refused."""
+    """The rules of one way to buy. `terms` are the fields of `Buy` that a user may set, and `needed` are the required
+    ones. With `is_of_one`, a single provider runs the job unless the user names a proof method. With `is_free`, an
+    offer that charges for the job is refused."""
 
     terms: tuple[str, ...]
     needed: tuple[str, ...] = ()
@@ -44,8 +44,8 @@ WAYS: Final[dict[str, WayTraits]] = {
 
 
 class Hold(Part, frozen=True):
-    """A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many
-    `machines` are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds."""
+    """How a provider commits its machine. A `firm` job runs to its end; a `stoppable` job may be stopped after notice.
+    `reserved` keeps `machines` machines from `from_ms` until `until_ms`. These three fields are 0 for other kinds."""
 
     kind: HoldKind
     from_ms: Ms
@@ -58,9 +58,9 @@ STOPPABLE = msgspec.structs.replace(FIRM, kind="stoppable")
 
 
 class Buy(Part, frozen=True):
-    """How a job buys, if not at the standing prices. `price_micro` is the most that it pays one provider for a run; 0
-    leaves that to the budget. Providers have `answer_ms` to answer or to bid. So many equal `jobs` share one auction.
-    The last three fields are those of a reservation."""
+    """How a job buys, if not at the posted prices. `price_micro` is the most that it pays one provider for a run; with
+    0, only the budget limits the price. Providers have `answer_ms` to respond or to bid. `jobs` is the number of equal
+    jobs that share one auction. The last three fields describe a reservation."""
 
     way: Way
     price_micro: Micro
@@ -76,7 +76,7 @@ class Buy(Part, frozen=True):
 
     @property
     def hold(self) -> Hold:
-        """What the offers for this job must say."""
+        """The `Hold` that an offer for this job must state."""
         kind = WAYS[self.way].hold
         if kind == "reserved":
             return Hold(kind=kind, from_ms=self.from_ms, until_ms=self.until_ms, machines=self.machines)

@@ -1,5 +1,5 @@
-"""Claim: a member's commitment to an outcome, and later its opening. Also the closing of the round, which comes between
-them, and the delivery of the result (messages 6 to 10, R1, R4)."""
+"""A claim is a member's commitment to an outcome, and later its opening. This module also has the closing of the round,
+which comes between the two, and the delivery of the result (protocol messages 6 to 10, R1, R4)."""
 
 from typing import Annotated
 
@@ -26,12 +26,12 @@ INLINE_BYTES_MAX = 64 << 10
 BY_PROCESSOR_TIME = Fuel(1)
 """The `fuel_bucket` of a run that counts no fuel. No amount of fuel is rounded to it."""
 FUEL_PER_CPU_MS = 5 * 10**6
-"""About what WebAssembly uses, so that a processor second has one price."""
+"""Roughly the fuel that WebAssembly uses per millisecond, so that a processor second costs the same either way."""
 
 
 class Vote(Part, frozen=True):
-    """Two claims agree if their votes are equal. `tag` stands for the output; it is keyed for a private job (R1).
-    `fuel_bucket` is the fuel, rounded up (R15). It is 1 for a run that is billed by processor time."""
+    """The part of a claim that is compared: two claims agree if their votes are equal. `tag` is a hash of the output,
+    keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed."""
 
     status: Word
     tag: Bytes32
@@ -40,11 +40,10 @@ class Vote(Part, frozen=True):
 
 
 class ClaimBody(Value, frozen=True, tag="claim_body"):
-    """The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets
-    (memory, processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence
-    for the claim, which is the final attestation of an enclave, or the file of a proof of the run. It is empty if
-    there is neither. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other
-    runs."""
+    """The content of a claim: the vote, the digests of the member's sealed result and log, the usage rounded to buckets
+    (memory, processor time, input and output), and the active jail layers. `evidence` is the digest of an enclave's
+    final attestation or of a proof of the run, and is empty if there is neither. `seconds` is the duration of a
+    function call by the member's clock, rounded up, and 0 for other runs."""
 
     vote: Vote
     result_digest: Hash
@@ -71,8 +70,8 @@ class ClaimBody(Value, frozen=True, tag="claim_body"):
 
 
 class Commit(Value, frozen=True, tag="commit"):
-    """Signed by the member. This is the only signature of a claim. `commit` = BLAKE3(network, assignment, member,
-    ClaimBody, nonce)."""
+    """A member's signed commitment, which is the only signed part of a claim. `commit` = BLAKE3(network, assignment,
+    member, ClaimBody, nonce)."""
 
     network: Hash
     agreement: Hash
@@ -83,9 +82,9 @@ class Commit(Value, frozen=True, tag="commit"):
 
 
 class RoundClose(Value, frozen=True, tag="round_close"):
-    """Closes a round. The requester's node signs it once there are at least T commitments. It lists the members and
-    their commitments in the order of the draw. `salt` reveals the members that were drawn for the round. `audit_seed`
-    reveals the choice of a re-run, and is empty while another commitment is awaited."""
+    """The closing of a round. The requester's node signs it once the number of commitments reaches the threshold. It
+    lists the members and their commitments in the order of the draw. `salt` reveals which members were drawn for the
+    round. `audit_seed` reveals whether the job is rerun, and is empty while another commitment is awaited."""
 
     network: Hash
     agreement: Hash
@@ -136,8 +135,8 @@ class ForwardOpening(Value, frozen=True, tag="forward_opening"):
 
 
 class Delivery(Value, frozen=True, tag="delivery"):
-    """The sealed result and log of an agreeing member; plain bytes for a public job. Small ones are included, larger
-    ones named by digest."""
+    """The sealed result and log of an agreeing member, or the plain bytes for a public job. Small contents are
+    included, and larger contents are named by their digest."""
 
     network: Hash
     agreement: Hash
@@ -150,8 +149,8 @@ class Delivery(Value, frozen=True, tag="delivery"):
 
 
 class DeliveryAck(Value, frozen=True, tag="delivery_ack"):
-    """Signed by the requester's node: it has received the result with this digest. With it, the agreeing members can be
-    paid."""
+    """The signed confirmation by the requester's node that it has received the result with this digest. It allows the
+    agreeing members to be paid."""
 
     network: Hash
     agreement: Hash

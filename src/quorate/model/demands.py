@@ -1,5 +1,4 @@
-"""The requester's demands beside the limits: the proof method, the phase clocks, and the demands on providers and
-network."""
+"""A requester's demands other than the limits: the proof method, the timeouts, and the demands on providers."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -23,12 +22,12 @@ Level = Literal["public", "private"]
 OWN_SEQUENCER = "own-sequencer"
 """A job with this word in `demands.allow` accepts a ledger that the requester or its node orders."""
 OTHER_BUILD = "other-build"
-"""With this word, a job accepts a function that has the name of a model of the catalogue, but another build."""
+"""With this word, a job accepts a function that is named like a catalogue model but was built differently."""
 UNTESTED_ENCLAVE = "untested-enclave"
 """A job for enclave hardware needs this word in `demands.allow`."""
 MEASUREMENTS_MAX = 16
 SIMULATED = "sim-"
-"""The names of simulated parts begin with this."""
+"""The prefix of the names of simulated components."""
 
 
 class Proof(Part, frozen=True):
@@ -79,7 +78,7 @@ class Timeouts(Part, frozen=True):
 
     @property
     def until_commit_ms(self) -> int:
-        """The longest time from an assignment to the member's commitment."""
+        """The longest allowed time from an assignment to the member's commitment."""
         return self.transfer_ms + self.run_ms + self.prove_ms
 
 
@@ -113,7 +112,7 @@ class Demands(Part, frozen=True):
 
 
 def measurements_named(texts: Collection[str]) -> tuple[bytes, ...]:
-    """The field `launch_measurements` for these texts in hex. Raises InvalidField."""
+    """Parse hexadecimal measurements into the field `launch_measurements`. Raise InvalidField if one is invalid."""
     fix = "pass the launch measurement of each image that you trust"
     if not 0 < len(texts) <= MEASUREMENTS_MAX:
         raise InvalidField(
@@ -135,7 +134,7 @@ def measurements_named(texts: Collection[str]) -> tuple[bytes, ...]:
 
 
 def allowed_parts(names: Collection[str]) -> tuple[str, ...]:
-    """The field `allow` for these names. Raises InvalidField."""
+    """Validate `names` and return them as the field `allow`. Raise InvalidField if they are invalid."""
     known = (OWN_SEQUENCER, OTHER_BUILD, READABLE, UNTESTED_ENCLAVE)
     for name in names:
         if (not name.startswith(SIMULATED) and name not in known) or len(name) > 128:
@@ -158,7 +157,7 @@ def allowed_parts(names: Collection[str]) -> tuple[str, ...]:
 
 
 def operators_named(names: str | Iterable[str]) -> tuple[str, ...]:
-    """The operators of a job, from a list or from a text with commas. Raises InvalidField."""
+    """Return the sorted operator names from a list or a comma-separated string. Raise InvalidField if invalid."""
     given = [name.strip() for name in names.split(",")] if isinstance(names, str) else list(names)
     if len(given) > OPERATORS_MAX:
         raise InvalidField(

@@ -1,4 +1,4 @@
-"""A dispute: a settled job runs once more, before a jury that the ledger draws (docs/adr/evidence.md)."""
+"""A dispute, in which a jury that the ledger draws runs a settled job again (docs/adr/evidence.md)."""
 
 from typing import Annotated
 
@@ -29,10 +29,11 @@ job larger."""
 
 
 class Dispute(Part, frozen=True):
-    """What the job of a jury disputes. The ledger opens its escrow only if all of this is true. `members` agreed on the
-    result with this `status` and `tag`. A contract sees `sender` as its caller. The `harmed` get what is left of the
-    bonds when the jury is paid. Each member has `surety_micro` at stake above the bond of the network. The input of a
-    sealed job is sealed to the digest of its `core`."""
+    """The disputed result, as stated in a jury's job. The ledger opens the jury's escrow only if all fields are true.
+    `members` agreed on the result with this `status` and `tag`. A contract sees `sender` as its caller. The accounts in
+    `harmed` get what remains of the bonds after the jury is paid. Each member risks `surety_micro` in addition to the
+    network's bond. For a sealed job, `core` is the digest of the job's core, to which its input is sealed.
+    """
 
     job: Job32
     agreement: Hash
@@ -45,13 +46,14 @@ class Dispute(Part, frozen=True):
     core: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES), Since(10)] = b""
 
     def is_refuted_by(self, vote: Vote) -> bool:
-        """Log and fuel do not count: nobody loses a bond for the right result."""
+        """Return whether `vote` has a different result. Log and fuel are ignored: a correct result never costs a
+        bond."""
         return (vote.status, vote.tag) != (self.status, self.tag)
 
 
 class Case(Part, frozen=True):
-    """A job that can be disputed until `until_ms`, and the terms of its jury. `job` is its body. `holders` should have
-    its program and its input. No possible juror asks for more than the two prices."""
+    """A job that can be disputed until `until_ms`, and the terms of its jury. `job` is the encoded job. `holders` are
+    the nodes that should have its program and input. The two prices are at least those of every possible juror."""
 
     job: Annotated[bytes, msgspec.Meta(max_length=JOB_BYTES_MAX)]
     dispute: Dispute
@@ -64,14 +66,14 @@ class Case(Part, frozen=True):
 
 
 class AskCase(Value, frozen=True, tag="ask_case"):
-    """A node asks the ledger whether a job can be disputed."""
+    """A node's request to the ledger to find out whether a job can be disputed."""
 
     network: Hash
     job: Job32
 
 
 class CaseNews(Value, frozen=True, tag="case_news"):
-    """The ledger's answer. Without a `case`, `status` and `detail` say why it would refuse a jury."""
+    """The ledger's response to `AskCase`. Without a `case`, `status` and `detail` give the reason to refuse a jury."""
 
     network: Hash
     job: Job32
@@ -81,23 +83,23 @@ class CaseNews(Value, frozen=True, tag="case_news"):
 
 
 class AskExhibits(Value, frozen=True, tag="ask_exhibits"):
-    """A node tells the node of a public job that it is about to download the program and the input, for a jury."""
+    """A notice to the node of a public job that the sender is about to download its program and input, for a jury."""
 
     network: Hash
     job: Job32
 
 
 class RestoredScore(Part, frozen=True):
-    """An appeal has cleared `account`. Its operator now has this `score`."""
+    """The new `score` of the operator of `account`, after an appeal has cleared that account."""
 
     account: Node
     score: Count
 
 
 class Refuted(Value, frozen=True, tag="refuted"):
-    """Ledger event: the job `jury`, with `jurors` members, had another result than `job`. The `members` that had agreed
-    on that one lost `lost_micro` together. The settlement of the jury has the payments. If `job` was itself a jury,
-    `restored` has those whom it had refuted for the right result."""
+    """Ledger event: the job `jury`, with `jurors` members, got a different result from `job`. The `members` that had
+    agreed on the original result lost `lost_micro` in total. The jury's settlement lists the payments. If `job` was
+    itself a jury, `restored` lists the accounts that it had wrongly refuted."""
 
     network: Hash
     job: Job32

@@ -1,6 +1,6 @@
-"""Effects: what a machine asks its node to do. The roles of a node (`node/roles/`) carry them out after
-the state is saved. Some do not have to wait for the save, because a crash may undo them: starting a guest, and sending
-messages that can be repeated."""
+"""Effects are the actions that a state machine requests from its node. The node's roles (`node/roles/`) carry them out
+after the new state is saved. Effects that are harmless if a crash loses that state need not wait: starting a guest, and
+sending messages that can be repeated."""
 
 from typing import TypeAlias
 
@@ -20,8 +20,9 @@ class Send(msgspec.Struct, frozen=True):
 
 
 class Post(msgspec.Struct, frozen=True):
-    """Sign `transaction` and send it to the ledger until it answers. `own` has statements of this node that are signed
-    first and added to the evidence. `beside` is signed together with the transaction, but not sent."""
+    """Sign `transaction` and resend it to the ledger until it responds. The statements in `own` are signed first and
+    added to the transaction's evidence. The values in `beside` are signed together with the transaction, but not
+    sent."""
 
     transaction: Value
     own: tuple[Value, ...] = ()
@@ -29,7 +30,7 @@ class Post(msgspec.Struct, frozen=True):
 
 
 class FindOffers(msgspec.Struct, frozen=True):
-    """Find valid offers that fit the job. The answer is an event."""
+    """Find valid offers that fit the job. The result arrives as an event."""
 
 
 class Fetch(msgspec.Struct, frozen=True):
@@ -48,14 +49,14 @@ class Run(msgspec.Struct, frozen=True):
 
 
 class Prove(msgspec.Struct, frozen=True):
-    """Prove the run that ended with the claim `ran`. The answer is an event."""
+    """Prove the run that ended with the claim `ran`. The result arrives as an event."""
 
     ran: ClaimBody
 
 
 class VerifyProof(msgspec.Struct, frozen=True):
-    """Fetch the proof that this claim names, and check it. The answer is an event, unless the proof does not come.
-    With `is_kept`, the member has sent it before."""
+    """Fetch and check the proof that this claim names. The result arrives as an event, unless the proof never comes.
+    `is_kept` means that the member has already sent the proof."""
 
     opening: Opening
     is_kept: bool = False
@@ -72,11 +73,11 @@ class Keep(msgspec.Struct, frozen=True):
 
 
 class Cover(msgspec.Struct, frozen=True):
-    """Sign the agreement, and get the proof of the channel that pays for it. The answer is an event."""
+    """Sign the agreement, and get the proof of the channel that pays for it. The result arrives as an event."""
 
 
 class Bill(msgspec.Struct, frozen=True):
-    """The channel of the agreement owes so much for it. The payer signs a voucher, and the payee expects one."""
+    """Charge `amount_micro` to the agreement's payment channel. The payer signs a voucher; the payee expects one."""
 
     amount_micro: int
 

@@ -1,6 +1,6 @@
 """The attestation messages of a job: a challenge to a member's enclave, and its evidence (docs/adr/privacy.md).
 
-Neither is signed by its sender. The evidence inside carries the signature of the enclave's root.
+Neither is signed by its sender. The attestation inside the evidence is signed under the enclave's root of trust.
 """
 
 from typing import Annotated
@@ -26,9 +26,9 @@ class EnclaveChallenge(Value, frozen=True, tag="enclave_challenge"):
 
 
 class MemberEvidence(Value, frozen=True, tag="member_evidence"):
-    """Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
-    evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
-    which is empty here and names this value there."""
+    """Evidence that a member's enclave holds `key` for one agreement. It either responds to a challenge with `nonce`,
+    or is final. Final evidence has an empty nonce and attests `claim`: a copy of the member's claim with an empty
+    `evidence` field. In the real claim, that field is the digest of this value."""
 
     agreement: Hash
     member: Node
@@ -39,7 +39,7 @@ class MemberEvidence(Value, frozen=True, tag="member_evidence"):
 
 
 class EvidenceOrder(Value, frozen=True, tag="evidence_order"):
-    """A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`."""
+    """A client's request for evidence, with a fresh nonce, from these jobs' members. It may wait up to `wait_ms`."""
 
     jobs: Annotated[tuple[Job32, ...], msgspec.Meta(max_length=64)]
     nonce: Bytes32
@@ -47,7 +47,7 @@ class EvidenceOrder(Value, frozen=True, tag="evidence_order"):
 
 
 class GatheredEvidence(Value, frozen=True, tag="gathered_evidence"):
-    """What the members have answered; the node has not verified it. `waiting` has the jobs that still need keys."""
+    """The members' evidence, which the node has not verified. `waiting` lists the jobs that still need keys."""
 
     size_max = 32 * MIB
     waiting: Annotated[tuple[Job32, ...], Many]

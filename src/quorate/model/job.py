@@ -1,8 +1,7 @@
-"""Job: what the requester asks for. It is sealed and signed before anyone else sees it (protocol message 2, R2, R3,
-R10).
+"""The job that a requester submits. It is sealed and signed before anyone else sees it (message 2, R2, R3, R10).
 
 A job with several elements is an array: it runs one program over several inputs, with one agreement, one vote and one
-settlement. Limits hold for each element. The sum for all elements follows from them, and is limited too.
+settlement. The job's limits apply to each element, and their sum over all elements is limited too.
 """
 
 from typing import Annotated, Literal
@@ -45,9 +44,9 @@ INPUT_BYTES_MAX = 64 * MIB
 PARTS = 3
 ELEMENTS_MAX = 4096
 ELEMENT_FUEL_MIN = 100_000
-"""The least fuel that is billed for an element of an array. It pays for the new store that each element needs."""
+"""The minimum fuel billed for an element of an array. It pays for the new WebAssembly store that each element needs."""
 ARRAY_FUEL_MAX = 1 << 62
-"""The most fuel of a whole array, so that the sum still fits into an amount after rounding up."""
+"""The maximum fuel of a whole array, chosen so that the sum still fits into a `FuelAmount` after rounding up."""
 ARRAY_OUTPUT_BYTES_MAX = 64 * MIB
 ARRAY_LOG_BYTES_MAX = 4 * MIB
 
@@ -78,12 +77,12 @@ ELEMENT_FUEL_DEFAULT = 10**9
 
 
 def array_fuel(limits: JobLimits, elements: int) -> Fuel:
-    """The most fuel that an array can be billed for."""
+    """Return the most fuel that an array can be billed for."""
     return Fuel(elements * max(limits.fuel, ELEMENT_FUEL_MIN))
 
 
 def require_bounded_sums(limits: JobLimits, elements: int) -> None:
-    """Raises InvalidField if the elements together could use more than an array may use."""
+    """Raise InvalidField if the limits of all elements add up to more than an array may use."""
     for name, unit, total, most in (
         ("fuel", "units", array_fuel(limits, elements), ARRAY_FUEL_MAX),
         ("output_bytes", "bytes", elements * limits.output_bytes, ARRAY_OUTPUT_BYTES_MAX),
@@ -102,8 +101,8 @@ NO_PRIORITY = 0
 
 
 def demand_on_members(regions: tuple[str, ...], resources: Resources, demands: Demands) -> str:
-    """The first field with which a job restricts who may run it, or an empty text. A contract call may not have such a
-    field, because its members decide about what belongs to others."""
+    """Return the name of the first field that restricts who may run the job, or an empty string. A contract call must
+    have no such field: the caller may not choose the members, whose result affects other people's money and state."""
     asked = {
         "regions": bool(regions),
         "operators": bool(demands.operators or demands.shunned),
@@ -118,14 +117,17 @@ def demand_on_members(regions: tuple[str, ...], resources: Resources, demands: D
 
 
 class JobCore(Value, frozen=True, tag="job_core"):
-    """The part of a job that all seals and proofs refer to. `requester` owns the job and pays for it. `node` runs its
-    life cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
-    `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
-    deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
-    `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
-    copy of it, for a jury. Without `buy`, the job buys at the standing prices. A job with a `cause` is a step of a
-    case. If the program is sealed, `sealed_modules` has the digests of the ciphertexts that are sent in place of its
-    last modules, in the order of program and dependencies."""
+    """The part of a job that all seals and proofs refer to.
+
+    - `requester` owns and pays for the job. `node` signs the agreement, the assignments and the closing of rounds.
+    - `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. A public job has empty keys.
+    - With a `call`, the program is a deployed contract, the input is a `CallArguments`, and the job is public.
+    - The guest's clock begins at `started_ms`. `data` names the data sets of the sealed input, in their order.
+    - A job that `disputes` another job is a copy of it, for a jury. A job with a `cause` is a step of a clause's case.
+    - Without `buy`, the job buys at the providers' posted prices.
+    - If the program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
+      `program.modules` (the program, then its dependencies).
+    """
 
     network: Hash
     requester: Node
@@ -197,8 +199,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
             require_bounded_sums(self.limits, self.elements)
 
     def _require_plain_call(self) -> None:
-        """Checks that a call is public and has a single element. The state of a contract is public, and its calls run
-        one after the other."""
+        """Require a contract call to be public and have one element: contract state is public, and calls are serial."""
         if self.privacy_level != "public" or self.privacy:
             raise InvalidField(
                 f"a call of a contract cannot be {self.privacy_level} or have a privacy tier",
@@ -220,7 +221,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
 
     @property
     def module_blobs(self) -> tuple[Digest, ...]:
-        """The blob that is stored and sent for each of `program.modules`."""
+        """The digest of the blob that is stored and sent for each of `program.modules`."""
         modules = self.program.modules
         sealed = self.sealed_modules[: len(modules)]
         return modules[: len(modules) - len(sealed)] + sealed
@@ -232,12 +233,12 @@ class JobCore(Value, frozen=True, tag="job_core"):
 
     @property
     def effective_call(self) -> ContractCall | None:
-        """The call, if it can change the contract. A jury runs a call again without any effect."""
+        """The contract call, or None for a jury's job, which repeats the call without changing the contract."""
         return None if self.disputes else self.call
 
     @property
     def sender(self) -> NodeId:
-        """Whom a contract sees as its caller."""
+        """The account that a contract sees as its caller."""
         return self.disputes.sender if self.disputes else self.requester
 
     @property
@@ -246,7 +247,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
 
     @property
     def data_stored_bytes(self) -> int:
-        """What the data sets take on the disk of a member."""
+        """The disk space that the data sets take on a member's machine."""
         return sum(stored_bytes(use.size_bytes) for use in self.data)
 
     @property
@@ -273,8 +274,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
 
 
 class InputPart(Part, frozen=True):
-    """The input of one place, where each member gets another: its sealed blob, the salted commitment to the plain
-    bytes, and the commitment to its key."""
+    """One member's input, in a job whose members get different inputs: the sealed blob, the salted commitment to the
+    plain bytes, and the commitment to its key."""
 
     digest: Hash
     size_bytes: Count
@@ -283,11 +284,11 @@ class InputPart(Part, frozen=True):
 
 
 class Job(Value, frozen=True, tag="job"):
-    """The core, and everything that depends on its digest: the input blob, both commitments to the input, the key
-    commitments and the ownership proof. For a public job, all of these except `input_digest` and `input_bytes` are
-    empty. The job id is the digest of this value. With `parts`, `input_digest` is the digest of their list and names no
-    blob, and `input_bytes` is the size of the largest. `module_keys` has the keys of the core's `sealed_modules`,
-    encrypted for those who have the content key."""
+    """The job's core, and everything that depends on the core's digest: the input blob, both commitments to the input,
+    the key commitments and the ownership proof. For a public job, only `input_digest` and `input_bytes` are set. The
+    job id is the digest of this value. With `parts`, `input_digest` is the digest of their list and names no blob, and
+    `input_bytes` is the size of the largest part. `module_keys` has the keys of the core's `sealed_modules`, encrypted
+    for the holders of the content key."""
 
     core: JobCore
     input_digest: Hash
@@ -302,11 +303,11 @@ class Job(Value, frozen=True, tag="job"):
 
     @property
     def inputs(self) -> tuple[Digest, ...]:
-        """The blobs of the input: one, or one for each place."""
+        """The digests of the input blobs: a single one, or one for each of the `parts`."""
         return tuple(part.digest for part in self.parts) or (self.input_digest,)
 
     def input_of(self, number: int) -> Digest:
-        """The blob for the member in place `number` of the draw, counted from 1."""
+        """Return the digest of the input blob for the member at position `number` of the draw, counted from 1."""
         return self.parts[number - 1].digest if self.parts else self.input_digest
 
     @property
