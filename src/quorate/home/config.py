@@ -181,10 +181,10 @@ def read_settings(path: Path, kind: type[_T], field: str, fix: str = "correct th
     """Parse a JSON settings file that the user may have edited. Raise InvalidField or TooLarge."""
     try:
         return msgspec.json.decode(read_text(path, field, SETTINGS_BYTES_MAX, fix), type=kind)
-    except UnreadableFile as fault:
-        raise InvalidField(fault.message, field=field, fix=fix) from None
-    except (msgspec.MsgspecError, RecursionError) as fault:
-        raise InvalidField(f"{path}: {fault}", field=field, fix=fix) from None
+    except UnreadableFile as error:
+        raise InvalidField(error.message, field=field, fix=fix) from None
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise InvalidField(f"{path}: {error}", field=field, fix=fix) from None
 
 
 def api_url(folder: Path) -> str:

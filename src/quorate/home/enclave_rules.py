@@ -25,6 +25,6 @@ def with_rules_of(home: Path, policy: EvidencePolicy) -> EvidencePolicy:
         path.stat()
     except FileNotFoundError:
         return policy
-    except OSError as fault:
-        raise UnreadableFile(f"{path}: {fault.strerror}", field=RULES_FILE) from None
+    except OSError as error:
+        raise UnreadableFile(f"{path}: {error.strerror}", field=RULES_FILE) from None
     return tightened(policy, read_text(path, RULES_FILE, RULES_BYTES_MAX, error=InvalidField).encode())

@@ -43,10 +43,12 @@ def format_in(text: bytes, what: str, field: str) -> Format:
         raise OtherVersion(f"{what} has a format that release {__version__} does not know", field=field, fix=fix)
     named = Format(int(found[1]), found[2].decode())
     if named.number > FORMAT:
-        said = (
+        message = (
             f"{what} was written by release {named.release} (format {named.number}), but this is release {__version__}"
         )
-        raise OtherVersion(said, field=field, limit=f"format {FORMAT}", fix=f"install quorate {named.release} or later")
+        raise OtherVersion(
+            message, field=field, limit=f"format {FORMAT}", fix=f"install quorate {named.release} or later"
+        )
     return named
 
 
@@ -60,11 +62,11 @@ def format_of(home: Path) -> Format:
     except OSError:
         if os.path.lexists(home / FORMAT_FILE):
             raise
-        return FIRST if _is_first(home) else SECOND
+        return FIRST if _has_first_format(home) else SECOND
     return format_in(text, str(home), "QUORATE_HOME")
 
 
-def _is_first(home: Path) -> bool:
+def _has_first_format(home: Path) -> bool:
     """Return whether release 0.1.0 wrote `home`, whose files then lack later fields. Damaged files are skipped."""
     if os.path.exists(home / CARRIED):
         return True
@@ -83,9 +85,9 @@ def _is_first(home: Path) -> bool:
 def require_usable(home: Path) -> None:
     """Raise OtherVersion unless commands can use `home` without a migration."""
     if format_of(home) == FIRST:
-        half = ", and its migration has not finished" if (home / CARRIED).exists() else ""
-        said = f"{home} was written by release {FIRST.release}{half}"
-        raise OtherVersion(said, field="QUORATE_HOME", fix="run quorate node migrate")
+        suffix = ", and its migration has not finished" if (home / CARRIED).exists() else ""
+        message = f"{home} was written by release {FIRST.release}{suffix}"
+        raise OtherVersion(message, field="QUORATE_HOME", fix="run quorate node migrate")
 
 
 def write_format(home: Path) -> None:

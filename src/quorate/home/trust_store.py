@@ -42,20 +42,20 @@ SHOWN_MAX = 4
 _T = TypeVar("_T")
 
 
-def _text(data: bytes) -> str:
+def _decode_text(data: bytes) -> str:
     return data.decode(errors="replace").strip()
 
 
-def _credential(data: bytes) -> str:
-    read_credential(text := _text(data))
+def _parse_credential(data: bytes) -> str:
+    read_credential(text := _decode_text(data))
     return text
 
 
-def _list(data: bytes) -> ListText:
-    return read_list(_text(data))
+def _parse_list(data: bytes) -> ListText:
+    return read_list(_decode_text(data))
 
 
-def _name(text: str) -> str:
+def _hash_name(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
 
@@ -84,7 +84,7 @@ class TrustStore:
             try:
                 with suppress(FileNotFoundError), (self.path / name).open("rb") as file:
                     found.append(read(data := file.read(LIST_BYTES_MAX + 2)))
-                    if ending == ".list" and name != f"{_name(_text(data))}.list":
+                    if ending == ".list" and name != f"{_hash_name(_decode_text(data))}.list":
                         raise BadCredential(
                             "a stored status list, which records revoked credentials, does not match the digest in "
                             "its file name"
@@ -98,15 +98,19 @@ class TrustStore:
         """Return the DID documents and status lists. The same object is returned until one of their files changes."""
         if (seen := self._entries(".did.json", ".list")) != self._seen:
             documents = {one.id: one for one in self._read(".did.json", read_document)}
-            self._trust = TrustFiles(documents, tuple(self._read(".list", _list)))
+            self._trust = TrustFiles(documents, tuple(self._read(".list", _parse_list)))
             self._seen = seen
         return self._trust
 
     def held(self, subject: str = "") -> list[str]:
-        return [one for one in self._read(".held", _credential) if subject in ("", read_credential(one).fields.sub)]
+        return [
+            one for one in self._read(".held", _parse_credential) if subject in ("", read_credential(one).fields.sub)
+        ]
 
     def shown(self, subject: str = "") -> list[str]:
-        return [one for one in self._read(".shown", _credential) if subject in ("", read_credential(one).fields.sub)]
+        return [
+            one for one in self._read(".shown", _parse_credential) if subject in ("", read_credential(one).fields.sub)
+        ]
 
     def of_person(self, person: str, issuers: Collection[str], now_ms: int) -> IssuersClaims:
         """Return the claims of `issuers` about `person`. If a stored file is damaged, return no claims."""
@@ -119,26 +123,26 @@ class TrustStore:
     def _write(self, name: str, data: bytes) -> None:
         try:
             make_private_folder(self.path)
-        except OSError as fault:
-            raise world_error(fault, self.path, "making") from None
+        except OSError as error:
+            raise world_error(error, self.path, "making") from None
         replace_file(self.path / name, data)
 
     def add(self, data: bytes, now_ms: int) -> str:
         """Store a DID document, a status list or a credential, and return a description of what was stored."""
-        text = _text(data)
+        text = _decode_text(data)
         if text.startswith("{"):
             self.add_document(document := read_document(data))
             return f"DID document of {document.id}"
         if "~" in text:
             return f"credential {self.hold(text, now_ms)}"
         statuses_of(found := read_list(text), self.trust().documents, now_ms)
-        self._write(f"{_name(text)}.list", text.encode())
+        self._write(f"{_hash_name(text)}.list", text.encode())
         return f"status list of {found.fields.iss}"
 
     def add_document(self, document: DidDocument) -> None:
         if old := self.trust().documents.get(document.id):
             require_no_step_back(old, document)
-        self._write(f"{_name(document.id)}.did.json", document_bytes(document))
+        self._write(f"{_hash_name(document.id)}.did.json", document_bytes(document))
 
     def hold(self, credential: str, now_ms: int) -> str:
         """Verify and store a credential, and return its id. A stored copy with more claims is not overwritten."""

@@ -83,16 +83,16 @@ def array_fuel(limits: JobLimits, elements: int) -> Fuel:
 
 def require_bounded_sums(limits: JobLimits, elements: int) -> None:
     """Raise InvalidField if the limits of all elements add up to more than an array may use."""
-    for name, unit, total, most in (
+    for name, unit, total, limit in (
         ("fuel", "units", array_fuel(limits, elements), ARRAY_FUEL_MAX),
         ("output_bytes", "bytes", elements * limits.output_bytes, ARRAY_OUTPUT_BYTES_MAX),
     ):
-        if total > most:
+        if total > limit:
             raise InvalidField(
                 f"the limit adds up to {total} for {elements} elements, which is too much for one job",
                 field=name,
-                limit=f"{most} in all",
-                fix=Fix("lower ", Options(name), f" to {most // elements} {unit} or submit fewer elements"),
+                limit=f"{limit} in all",
+                fix=Fix("lower ", Options(name), f" to {limit // elements} {unit} or submit fewer elements"),
             )
 
 
