@@ -1,4 +1,4 @@
-"""The state of a case, and what can happen to it. `case.py` has the rules."""
+"""The state of a case and the events that change it. The transitions are in `case.py`."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ class _Frozen(msgspec.Struct, frozen=True):
 
 
 class PlannedStep(_Frozen, frozen=True):
-    """What the machine knows of a step. `model` is its label. `within_ms` is 0 if the clause promises no time.
-    `contract` is the one that it calls."""
+    """A step's summary. `model` is its log label, `within_ms` its deadline or 0, and `contract` what it calls."""
 
     name: str
     model: str
@@ -28,15 +27,15 @@ class PlannedStep(_Frozen, frozen=True):
 
 
 class StepPermit(_Frozen, frozen=True):
-    """The policy and rule that have allowed a step."""
+    """The policy and the rule that allowed a step."""
 
     policy: str = ""
     rule: str = ""
 
 
 class StepRun(_Frozen, frozen=True):
-    """A step in progress. `tries` counts its earlier jobs, which have lost a race for a contract. `waits_for` says why
-    it cannot go on. `decision` is the last one that was recorded."""
+    """A step in progress. `tries` counts its earlier jobs, each of which lost a race to update a contract. `waits_for`
+    is the reason why it is blocked. `decision` is the last policy decision that was logged."""
 
     step: PlannedStep
     stage: StepStage
@@ -52,7 +51,7 @@ class StepRun(_Frozen, frozen=True):
 
 
 class StepOutput(_Frozen, frozen=True):
-    """A verified result."""
+    """The verified result of a step."""
 
     job: str
     file: log_entries.FileName
@@ -60,10 +59,10 @@ class StepOutput(_Frozen, frozen=True):
 
 
 class CaseState(_Frozen, frozen=True):
-    """One event under one clause. `runs` has the step in progress, and beside it the `late` step after a breach. `end`
-    may be known while a job is still running: the case is over only when `ended_ms` is set. `last_ms` is the latest
-    time that it has seen. It waits at least until `due_ms`. `sealed` has the private files of this attempt.
-    The agent fills `entries` with their indexes in the log."""
+    """The state of one case. `runs` holds the current step, plus the `late` step after a missed deadline. `end` may be
+    set while a job still runs: the case is over only when `ended_ms` is set. `last_ms` is the latest time seen, and
+    `due_ms` the earliest start. `sealed` holds the private files of this attempt. The agent fills `entries` with the
+    log indexes of the case's entries."""
 
     start: log_entries.CaseStarted
     steps: tuple[PlannedStep, ...]
@@ -99,28 +98,28 @@ class CaseState(_Frozen, frozen=True):
         return next((run for run in self.runs if run.step.name == step), None)
 
     def heading(self, step: str, now_ms: int) -> dict[str, Any]:
-        """The fields that every entry of this step has."""
+        """Return the fields that all log entries of this step share."""
         model = next((each.model for each in (*self.steps, self.late) if each and each.name == step), "-")
         labels = msgspec.structs.replace(self.start.labels, model=model)
         at_ms = max(now_ms, self.last_ms)
         return {"at_ms": at_ms, "labels": labels, "case": self.id, "attempt": self.attempt, "step": step}
 
     def client_key(self, run: StepRun) -> str:
-        """The same for every agent with the same keys, and after every restart. So a step is one job."""
+        """Return the job's idempotency key. It survives restarts and a change of agent, so a step is submitted once."""
         key = f"{self.start.labels.clause}/{self.id[:28]}/{self.attempt}/{run.step.name}"
         return f"{key}/{run.tries}" if run.tries else key
 
 
 class CaseOpened(_Frozen, frozen=True):
-    """It is this case's turn."""
+    """The case leaves the queue and starts."""
 
 
 class CaseTick(_Frozen, frozen=True):
-    """Its deadline may have come."""
+    """Time has passed, so a deadline may have expired."""
 
 
 class Judged(_Frozen, frozen=True):
-    """If the step is allowed but `waits_for` something, such as providers, it is judged again later."""
+    """A policy decision on a step. An allowed step that `waits_for` something, such as providers, is judged again."""
 
     entry: log_entries.StepJudged
     permit: StepPermit
@@ -128,7 +127,7 @@ class Judged(_Frozen, frozen=True):
 
 
 class Voted(_Frozen, frozen=True):
-    """`verdict` is what the step's result means for the case."""
+    """A step's job has ended. `verdict` is how its result affects the case."""
 
     entry: log_entries.StepVoted
     verdict: Literal["go on", "not met", "failed", "again"]
@@ -137,14 +136,14 @@ class Voted(_Frozen, frozen=True):
 
 
 class StepHeld(_Frozen, frozen=True):
-    """Something is missing that may still come. No job of this step exists."""
+    """The step has no job yet, and waits for something that may still become available."""
 
     step: str
     waits_for: str
 
 
 class StepGivenUp(_Frozen, frozen=True):
-    """The step cannot be made, or has nothing to do. No job of it exists."""
+    """The step ends without a job, because it cannot run or has nothing to do."""
 
     step: str
     end: Literal["done", "paid", "denied", "failed"]
@@ -152,27 +151,27 @@ class StepGivenUp(_Frozen, frozen=True):
 
 
 class Objected(_Frozen, frozen=True):
-    """So many different witnesses as `needed` stop the case."""
+    """A witness objected. The case stops once `needed` different witnesses have objected."""
 
     entry: log_entries.StepObjected
     needed: int
 
 
 class WitnessesCounted(_Frozen, frozen=True):
-    """So many have a seat at the cover."""
+    """Reports how many witnesses the cover has."""
 
     witnesses: int
 
 
 class PaidLate(_Frozen, frozen=True):
-    """The receipt of a transfer has come after its attempt was rewound or had ended."""
+    """The receipt of a transfer arrived after its attempt had ended or been rewound."""
 
     approval: log_entries.PaymentApproved
     payment: log_entries.PaymentMade
 
 
 class Rewind(_Frozen, frozen=True):
-    """The new attempt gets the private files `sealed`."""
+    """A request for a new attempt from `step` on, with the private files `sealed`."""
 
     step: str
     reason: str

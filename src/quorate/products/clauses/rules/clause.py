@@ -1,5 +1,4 @@
-"""A clause as the program knows it. `parser.py` makes one from a file. Names are replaced by the DIDs and ids that they
-stand for, and spans of time by milliseconds."""
+"""The parsed form of a clause (see `parser.py`), with names resolved to DIDs and ids, and durations in milliseconds."""
 
 from __future__ import annotations
 
@@ -16,19 +15,19 @@ from quorate.texts.authorities import Authorities
 from quorate.texts.cel import Condition, Edition, Expression, WholeNumber
 
 LATE = "late"
-"""The name of the step in the table [late]."""
+"""The name of the step in the table [late], which runs when a deadline is missed."""
 SALT = ".salt"
-"""The salt of the pinned file PATH lies beside it, in PATH.salt."""
+"""The suffix of a salt file. A private file PATH whose salted digest is signed (pinned) has its salt in PATH.salt."""
 WHEEL_LISTS = {NATIVE: ".wheels"}
-"""The script PATH of a step in this runtime has its wheels listed beside it, in PATH.wheels."""
+"""By runtime, the suffix of the file that lists a script's wheels: PATH.wheels for the script PATH."""
 SEALED_SOURCE = "sealed"
-"""The source of a private file of the owner. It is no privacy tier."""
+"""The input source for a private file of the agent's owner. It is unrelated to the privacy tier of the same name."""
 
 
 class Trigger(msgspec.Struct, frozen=True, kw_only=True):
-    """`source` is the source of the events, the cron line of a schedule, or the name of the clause before. `ends` are
-    the ends of that clause's cases that count. A forecast names its time in the field `at` of its data, and its case
-    starts `lead_ms` before that time, or at once if `lead_ms` is None."""
+    """The condition that starts a case. `source` is the event source, the cron line of a schedule, or the name of the
+    preceding clause, whose cases count only if their outcome is in `ends`. A forecast has its time in the data field
+    that `at` names. Its case starts `lead_ms` before that time, or at once if `lead_ms` is None."""
 
     kind: Literal["event", "schedule", "after", "forecast"]
     source: str
@@ -42,15 +41,15 @@ class Trigger(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Input(msgspec.Struct, frozen=True):
-    """The file `name` of a step, or its standard input if `name` is "stdin". `source` is `event`, `event.data`,
-    `steps.NAME`, `file` or `sealed`. The last two lie beside the clause, under `name`."""
+    """An input file of a step, or its standard input if `name` is "stdin". `source` is `event`, `event.data`,
+    `steps.NAME`, `file` or `sealed`. The last two are read from the path `name` in the clause's directory."""
 
     name: str
     source: str
 
     @property
     def step(self) -> str:
-        """The step whose output this is, if any."""
+        """The name of the step whose output is this input, or an empty string."""
         return self.source.removeprefix("steps.") if self.source.startswith("steps.") else ""
 
     @property
@@ -59,20 +58,22 @@ class Input(msgspec.Struct, frozen=True):
 
 
 class Demand(msgspec.Struct, frozen=True):
-    """The program of a step must have a credential of this type from one of these issuers."""
+    """A requirement that a step's program has a credential of this type from one of these issuers."""
 
     type: str
     issuers: tuple[str, ...]
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """`program` is the path of a script or module, the name of a function, or the function of `contract` that a call
-    runs. `arguments` are words for a program, and `values` give the arguments of a call. `budget_micro` is the most
-    that the job may cost. A payment is `amount` from `contract` to the account `to`. Ids are in hex. `pins` are the
-    sealed inputs that the signatures bind. If there are `operators`, only their providers may run the job. `discloses`
-    says what the witnesses of a payment get of the private steps that it rests on. A `proved` step runs `function` of
-    the bytecode `program` with `values`, and has a proof of that run. `once_for` names the fields of the event that
-    a payment is tied to."""
+    """One step of a clause: a job, a contract call or a payment. Ids are in hex.
+
+    - Job: `program` is a script's or module's path or a function's name, and `arguments` is its command line.
+      `budget_micro` caps the cost. `pins` are the sealed inputs that the signatures bind. If `operators` is set, only
+      their providers may run the job. A `proved` step proves a run of `function` in `program` with `values`.
+    - Call: runs the function `program` of `contract` with `values`.
+    - Payment: pays `amount` from `contract` to the account `to`, once per value of the event fields `once_for`.
+      `discloses` selects what the witnesses see of the private steps that decide the payment.
+    """
 
     name: str
     kind: Literal["script", "module", "function", "proved", "call", "pay"]
@@ -105,14 +106,14 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def wheels(self) -> str:
-        """The path of the list of its wheels. Empty unless it runs natively."""
+        """The path of the file that lists the step's wheels. Empty unless the step is a native script."""
         return self.program + WHEEL_LISTS[self.runtime] if self.runtime in WHEEL_LISTS else ""
 
 
 class Clause(msgspec.Struct, frozen=True, kw_only=True):
-    """`digest` is the SHA-256 of the text. `files` has the SHA-256 of every program and `file` input, by its path. For
-    a pinned file it has that of its salt and its content. A
-    higher `priority` starts first. `fork_of` is the digest of the clause from which this one was copied."""
+    """A parsed clause. `digest` is the SHA-256 of its text. `files` maps the path of each program and `file` input to
+    its SHA-256; for a pinned file, the hash covers the salt and the content. A higher `priority` starts first.
+    `fork_of` is the digest of the clause from which this one was copied."""
 
     name: str
     version: int
@@ -141,7 +142,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def edition(self) -> Edition:
-        """That of its conditions."""
+        """The edition of the expression language in which the clause's conditions are written."""
         return self.steps[0].edition
 
     @property
@@ -151,14 +152,14 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def public_paths(self) -> tuple[str, ...]:
-        """The public files. The signatures bind them."""
+        """The paths of the public files, which the signatures bind."""
         programs = (step.program for step in self.all_steps if step.kind in ("script", "module", "proved"))
         wheels = (step.wheels for step in self.all_steps if step.wheels)
         return tuple(sorted({*programs, *wheels, *self._paths("file")}))
 
     @property
     def sealed_paths(self) -> tuple[str, ...]:
-        """The owner's private files. The text has no plain digest of them, because that would confirm a guess."""
+        """The owner's private files. The clause has no unsalted digest of them, as that would confirm a guess."""
         return tuple(sorted(self._paths(SEALED_SOURCE)))
 
     @property
@@ -168,7 +169,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def unpinned_paths(self) -> tuple[str, ...]:
-        """The sealed files that the office chooses alone."""
+        """The sealed files that no signature binds, so the agent's owner alone chooses their content."""
         return tuple(path for path in self.sealed_paths if path not in self.pinned_paths)
 
     @property
@@ -177,7 +178,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def cost_micro_max(self) -> int | None:
-        """The most that the jobs of one attempt cost. None if a job has no budget."""
+        """The maximum cost of the jobs of one attempt, or None if a job has no budget."""
         budgets = [step.budget_micro for step in self.all_steps if step.kind != "pay"]
         return None if None in budgets else sum(filter(None, budgets))
 
@@ -193,12 +194,12 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
         return EntryLabels(clause=self.id, region=self.region, domain=self.domain, risk=self.risk, model=model)
 
     def name_of(self, did_or_id: str) -> str:
-        """What the clause calls a signer, an account or a contract."""
+        """Return the clause's name for a signer, an account or a contract, or the argument if it has none."""
         spellings = (did_or_id, DID + did_or_id)
         return next((name for name, value in self.names.items() if value in spellings), did_or_id)
 
     def require_files(self, contents: Mapping[str, bytes]) -> None:
-        """Raises BadText unless `contents` has every file of the clause, with the digest that was signed."""
+        """Raise BadText unless `contents` has every file of the clause, with the digest that was signed."""
         for path in (*self.public_paths, *self.salt_paths, *self.sealed_paths):
             if path not in contents:
                 raise BadText(f"{self.id} needs this file", field=path, fix="put the file beside the clause")
@@ -207,7 +208,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
                 raise BadText(f"the file differs from the one whose digest is in {self.id}", field=path, fix=fix)
 
     def digest_of(self, path: str, contents: Mapping[str, bytes]) -> FileName:
-        """What [files] has to say of this file."""
+        """Return the digest that the table [files] must list for this file."""
         return file_name((contents[path + SALT] if path in self.pinned_paths else b"") + contents[path])
 
     def _paths(self, source: str) -> set[str]:

@@ -1,4 +1,4 @@
-"""Asks the conditions of a clause, and words their answers. Agent, witness and auditor all ask here."""
+"""Evaluates a clause's conditions and formats the results. Agents, witnesses and auditors all use this module."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.texts.cel_values import spelled_number
 from quorate.texts.strict_parsers import json_bytes, read_json
 
 OUTPUT_BYTES_MAX = 65_536
-"""A larger output can feed a step, but no condition."""
+"""A larger output can be the input of a step, but conditions cannot read it."""
 _PATH, _NUMBER, _SIGN = r"(?:event|output|steps)(?:\.\w+)+", r"-?\d+(?:\.\d+)?", r"[<>]=?|[=!]="
 _COMPARED = re.compile(
     rf"(?<![\w.*/%+-])(?:({_PATH})({_SIGN})({_NUMBER})|({_NUMBER})({_SIGN})({_PATH}))(?![\w.(\[*/%+-])"
@@ -28,7 +28,7 @@ _WORDS = {">": "over", ">=": "at least", "<": "under", "<=": "at most", "==": "e
 _NEGATIVE = "the amount is negative"
 _MISSING = Fault("is missing")
 Outputs = Mapping[str, Any]
-"""What `step_output` has made of the verified steps, by their names."""
+"""The outputs of the verified steps, as parsed by `step_output`, by step name."""
 
 
 class _Comparison(NamedTuple):
@@ -38,7 +38,7 @@ class _Comparison(NamedTuple):
 
 
 def output_of(content: bytes, edition: Edition = 1) -> Any:
-    """An output as conditions see it. None if it is no strict JSON, so that reading a field of it is a fault."""
+    """Parse an output for use in conditions. Return None unless it is strict JSON, so that reading a field fails."""
     try:
         output = read_json(content, "output", BadText, OUTPUT_BYTES_MAX)
     except BadText:
@@ -47,7 +47,7 @@ def output_of(content: bytes, edition: Edition = 1) -> Any:
 
 
 def step_output(step: Step, content: bytes) -> Any:
-    """That of a proved step has `results`, and the first of them as `result`."""
+    """Parse a step's output. A proved step gives a dict with `results`, and the first of them as `result`."""
     if step.kind != "proved":
         return output_of(content, step.edition)
     results = list(decode(content, CallOutcome).results)
@@ -55,22 +55,22 @@ def step_output(step: Step, content: bytes) -> Any:
 
 
 def is_met(clause: Clause, event: Event) -> bool:
-    """Raises BadEvent if the condition has no answer. A missing reading is never over the threshold, nor under it."""
+    """Return whether the event meets the trigger's condition. Raise BadEvent if, for example, a field is missing."""
     answer = _answer(clause.on.when, {"event": _fields(event, clause.edition)})
     if isinstance(answer, Fault):
         raise BadEvent(answer.reason, field="data", fix=f"send the fields that the condition of {clause.id} reads")
     if answer:
-        payment_key(clause.steps[-1], event)  # an event without its key is refused before it starts a case
+        payment_key(clause.steps[-1], event)  # rejects an event that lacks the fields of the payment key
     return answer
 
 
 def goes_on(step: Step, event: Event, outputs: Outputs) -> bool | Fault:
-    """`outputs` has that of `step` too."""
+    """Evaluate the step's `go_on` condition. `outputs` must include the output of `step` itself."""
     return _answer(step.go_on, {**_facts(step, event, outputs), "output": outputs.get(step.name)})
 
 
 def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
-    """In micro-credits, and no more than `at_most`. Nothing is owed if it is 0."""
+    """Return the amount to pay in micro-credits, capped by the clause's `at_most`. 0 means that nothing is owed."""
     amount = step.amount.number(_facts(step, event, outputs)) if step.amount else Fault("is no payment")
     if isinstance(amount, Fault):
         return amount
@@ -78,7 +78,7 @@ def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
 
 
 def amount_fault_words(fault: Fault, *, is_private: bool) -> str:
-    """The words of a fault may quote a private output, and the log is public. So only its kind is told then."""
+    """Describe a failed `amount` for the public log. Omit the details if they could quote a private output."""
     if fault.reason == _NEGATIVE:
         return "amount is negative"
     if fault.reason.startswith(not_whole := "the result is no whole number"):
@@ -89,7 +89,7 @@ def amount_fault_words(fault: Fault, *, is_private: bool) -> str:
 
 
 def arguments_of(step: Step, event: Event, outputs: Outputs) -> tuple[int | str | bytes, ...] | Fault:
-    """The arguments of a contract call, or of a proved step."""
+    """Evaluate the arguments of a contract call or of a proved step."""
     values = tuple(each.value(_facts(step, event, outputs)) for each in step.values)
     for value in values:
         if not isinstance(value, int | str | bytes | bytearray):
@@ -98,17 +98,17 @@ def arguments_of(step: Step, event: Event, outputs: Outputs) -> tuple[int | str 
 
 
 def event_input(source: str, event: Event) -> bytes:
-    """The bytes of an input that comes from `event` or `event.data`."""
+    """Return the bytes of an input whose source is `event` or `event.data`."""
     return event.payload if source == "event" else json_bytes(event.data)
 
 
 def reading_words(clause: Clause, event: Event) -> str:
-    """Such as "143 mm in 24 h". The clause's `show` gives the words."""
+    """Format the event's data with the clause's `show` template, such as "143 mm in 24 h"."""
     return _filled(clause.show, event.data) if clause.show else _listed(event.data)
 
 
 def answer_words(clause: Clause, event: Event, *, met: bool) -> str:
-    """Such as "143 mm in 24 h, over 120"."""
+    """Format the event's data with the result of the condition, such as "143 mm in 24 h, over 120"."""
     when, reading = clause.on.when, reading_words(clause, event)
     if when is None:
         return reading
@@ -119,7 +119,7 @@ def answer_words(clause: Clause, event: Event, *, met: bool) -> str:
 
 
 def output_words(step: Step, output: Any) -> str:
-    """Such as "depth 0.9 m". The step's `show` gives the words."""
+    """Format an output with the step's `show` template, such as "depth 0.9 m"."""
     if not isinstance(output, Mapping):
         return "" if output is None else _word(output)
     return _filled(step.show, output) if step.show else _listed(output)
@@ -134,8 +134,8 @@ def _facts(step: Step, event: Event, outputs: Outputs) -> dict[str, Any]:
 
 
 def _answer(condition: Condition | None, facts: Mapping[str, Any]) -> bool | Fault:
-    """CEL finds "143" != 0 true, and hides a fault beside `|| true`. So what is compared with a number must be one,
-    unless the condition itself asks with `has` whether it is there."""
+    """Evaluate a condition. A field that is compared with a number must be a number, unless `has` guards it and it is
+    absent. Plain CEL would accept "143" != 0 as true, and would ignore an error next to `|| true`."""
     if condition is None:
         return True
     if condition.tree is None:
@@ -145,7 +145,7 @@ def _answer(condition: Condition | None, facts: Mapping[str, Any]) -> bool | Fau
 
 
 def _answer_in_edition_1(condition: Condition, facts: Mapping[str, Any]) -> bool | Fault:
-    """It sees only comparisons of the form `a.b > 1`. Signed clauses rest on exactly that."""
+    """Evaluate a condition, type-checking only comparisons like `a.b > 1`. Signed clauses rely on this behaviour."""
     for path, _, _ in _comparisons(condition):
         value = _at(facts, path)
         if value is _MISSING and "has(" in _bare(condition) and _is_guarded(path, condition):
@@ -160,7 +160,7 @@ def _is_guarded(path: str, condition: Condition) -> bool:
 
 
 def _bare(condition: Condition) -> str:
-    """The text without spaces, comments and the content of strings."""
+    """Return the condition's text without spaces, comments and the content of strings."""
     return "".join('""' if token[-1] in "'\"" else token for token in tokens_of(condition.text))
 
 
@@ -176,7 +176,7 @@ def _at(value: Any, path: str) -> Any:
 
 
 def _word(value: Any) -> str:
-    """Safe for a terminal: the value comes from a sender or a program."""
+    """Format an untrusted value so that it is safe to print on a terminal."""
     text = f"{value:,}" if type(value) in (int, float) else value if isinstance(value, str) else "?"
     text = str(value).lower() if isinstance(value, bool) else text
     return "".join(character if character.isprintable() else "?" for character in text[:60])

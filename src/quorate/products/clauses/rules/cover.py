@@ -1,4 +1,4 @@
-"""`contracts/cover` and `contracts/keyed_cover`, seen from outside: terms, state, and the arguments of an approval."""
+"""The terms, state and approval arguments of the contracts `contracts/cover` and `contracts/keyed_cover`."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ TIME_MS_MAX = 253_402_300_799_000
 """The end of the year 9999."""
 _RECORD_BYTES = ID_BYTES + 8 + 32
 _KEYED_NUMBERS = (b"since", b"until", b"end_epoch", b"length", b"limit")
-"""Where the state has the numbers of `KeyedTerms`, in their order."""
+"""The keys under which the contract's state stores the numeric fields of `KeyedTerms`, in field order."""
 
 
 class CoverTerms(NamedTuple):
@@ -68,9 +68,9 @@ class CoverTerms(NamedTuple):
 
 
 class KeyedTerms(NamedTuple):
-    """The further terms of a keyed cover. It pays for events from `since_ms` to just before `until_ms`, and counts its
-    periods from `since_ms`. From `end_epoch` on, its witnesses can give the rest to `funder`, a short id.
-    With an empty `once_for`, it pays once for each event id."""
+    """The extra terms of a keyed cover. It pays for events from `since_ms` until just before `until_ms`, and counts its
+    periods from `since_ms`. From `end_epoch` on, its witnesses can return the balance to `funder`, a 16-byte account
+    id. With an empty `once_for`, it pays once for each event id."""
 
     once_for: tuple[str, ...]
     funder: bytes
@@ -254,7 +254,7 @@ def fit_step_to_cover(pay: Step, cover: CoverState) -> Step:
 
 
 def steps_deciding(clause: Clause) -> set[str]:
-    """The steps whose outputs decide whether money is paid, and how much. A witness must see them."""
+    """Return the names of the steps whose outputs decide whether and how much is paid. A witness must see these."""
     conditions = [each for step in clause.steps for each in (step.go_on, step.amount) if each]
     return {step.name for step in clause.steps if step.go_on} | {
         name for one in conditions for name in steps_read_by(one)
@@ -262,7 +262,7 @@ def steps_deciding(clause: Clause) -> set[str]:
 
 
 def steps_behind(clause: Clause) -> list[Step]:
-    """The deciding steps, and all steps that feed them."""
+    """Return the steps that decide the payment, and all steps whose outputs they depend on."""
     names = steps_deciding(clause)
     for step in reversed(clause.steps):
         if step.name in names:
@@ -271,7 +271,7 @@ def steps_behind(clause: Clause) -> list[Step]:
 
 
 def office_choice(clause: Clause) -> str:
-    """How the office alone could steer the payment through a private step, or nothing."""
+    """Describe how the agent's owner alone could influence the payment through a private step, or return ""."""
     for step in (step for step in steps_behind(clause) if step.private):
         if clause.steps[-1].discloses != "inputs":
             return f"witnesses see neither the program nor the input of step {step.name}"
@@ -282,15 +282,15 @@ def office_choice(clause: Clause) -> str:
 
 
 def unnamed_operators(clause: Clause) -> str:
-    """How the office could steer the payment through providers of its own, or nothing. The ledger draws for a call,
-    and a proof needs no trust."""
+    """Describe how the agent's owner could influence the payment by choosing providers, or return "". Calls are exempt
+    because the ledger draws their providers, and proved steps because a proof needs no trust."""
     behind = steps_behind(clause) if clause.steps[-1].kind == "pay" else []
     free = ", ".join(step.name for step in behind if step.kind not in ("call", "proved") and not step.operators)
     return free and f"no `operators` are named, so the agent's node chooses the providers of: {free}"
 
 
 def payout_of(asked: PaymentAsked) -> Payout:
-    """Raises InvalidField, since the entry may come from a lying office."""
+    """Convert a logged payment request to a Payout. The entry is untrusted, so raise InvalidField if malformed."""
     try:
         event, to, trail = (bytes.fromhex(text) for text in (asked.event, asked.to, asked.trail))
     except ValueError:
@@ -378,14 +378,14 @@ def _keyed_terms(state: Mapping[bytes, bytes]) -> KeyedTerms | None:
 
 
 def program_of(terms: CoverTerms, keyed: KeyedTerms | None = None) -> bytes:
-    """The shipped binary, born with these terms."""
+    """Return the shipped cover binary, with these terms as its initial state."""
     shipped = _shipped("keyed_cover.mhb" if keyed else "cover.mhb")
     return binary.encode(replace(shipped, state_key=first_state(terms, keyed).key))
 
 
 def terms_of(program: bytes, state: Mapping[bytes, bytes]) -> CoverTerms:
-    """The terms of a deployed cover, whose program has the digest `program`. Raises BadContract for other code, and for
-    a cover that was born with anything but its terms, such as votes."""
+    """Return the terms of a deployed cover whose program has the digest `program`. Raise BadContract for other code,
+    and for a cover whose initial state held anything besides its terms, such as votes."""
     listed = state.get(b"witnesses", b"")
     witnesses = tuple(listed[at : at + ID_BYTES] for at in range(0, len(listed), ID_BYTES))
     terms = CoverTerms(witnesses, _number(state.get(b"needed", b"")), _number(state.get(b"most", b"")))
@@ -403,7 +403,7 @@ def terms_of(program: bytes, state: Mapping[bytes, bytes]) -> CoverTerms:
 
 @cache
 def _shipped(name: str) -> binary.Binary:
-    """The binary is shipped and not compiled here, so that a new compiler does not make old covers unknown."""
+    """Load a prebuilt binary. Compiling it here would make old covers unrecognizable after a compiler change."""
     return binary.decode(files("quorate.products.clauses.rules").joinpath(name).read_bytes())
 
 

@@ -1,4 +1,4 @@
-"""A dry run: which of some events would start a case. Signatures and age are not judged, so old readings will do."""
+"""Reports which of a list of events would start a case. Signatures and age are not checked, so old events work."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class TriedEvent(msgspec.Struct, frozen=True):
 
 
 def tried_events(clause: Clause, lines: bytes, now_ms: int) -> Iterator[TriedEvent]:
-    """`lines` has one event on each line."""
+    """Yield the outcome for each event in `lines`, which has one event per line."""
     if not clause.on.senders:
         raise InvalidField(
             f"{clause.id} is not started by events, so there are none to try", field="try", fix="omit --try"

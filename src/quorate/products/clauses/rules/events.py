@@ -1,4 +1,4 @@
-"""Events: CloudEvents 1.0 in JSON, signed in a DSSE envelope. The extension `region` says where an event belongs."""
+"""Events: CloudEvents 1.0 in JSON, signed in a DSSE envelope. The extension attribute `region` is required."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.texts.strict_parsers import json_bytes, read_json, time_ms, time_te
 
 EVENT_BYTES_MAX = 16_384
 AHEAD_MS_MAX = 300_000
-"""The sender's clock may be so far ahead."""
+"""How far the sender's clock may be ahead of the agent's."""
 _Word = Annotated[str, Meta(pattern=r"^[!-~]{1,200}\Z")]
 _SIGN = "run quorate event sign FILE --as SENDER, and send the file that it writes"
 
@@ -36,7 +36,7 @@ class _Attributes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Event(msgspec.Struct, frozen=True, kw_only=True):
-    """`fields` is what a condition sees as `event`, and `payload` the bytes that `signers` have signed."""
+    """A parsed event. Conditions read `fields` as `event`. `payload` holds the bytes that `signers` signed."""
 
     id: str
     source: str
@@ -53,13 +53,13 @@ class Event(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def content(self) -> FileName:
-        """Tells a repeated event from another one under the same id. Spacing and the order of keys do not count. Nor
-        does `time`, because a sender that tries again may stamp the event again."""
+        """A digest that distinguishes a repeated event from a different one with the same id. It ignores spacing, key
+        order and `time`, because a sender that retries may set a new timestamp."""
         return file_name(json_bytes({key: value for key, value in self.fields.items() if key != "time"}))
 
 
 def read_event(payload: bytes, name: str = "event") -> Event:
-    """An event without its signatures. Raises BadEvent."""
+    """Parse the payload of an event, without any signatures. Raise BadEvent if it is invalid."""
     fields = read_json(payload, name, BadEvent, EVENT_BYTES_MAX)
     known = typed(fields, _Attributes, name, BadEvent)
     for key, value in fields.items():
@@ -76,7 +76,7 @@ def read_event(payload: bytes, name: str = "event") -> Event:
 
 
 def stamped(payload: bytes, now_ms: int, name: str = "event") -> bytes:
-    """An event without `time` gets the present one."""
+    """Return the payload, with the current time added if it has no `time`."""
     fields = read_json(payload, name, BadEvent, EVENT_BYTES_MAX)
     if isinstance(fields, dict) and "time" not in fields:
         return json_bytes({**fields, "time": time_text(now_ms)})
@@ -84,12 +84,12 @@ def stamped(payload: bytes, now_ms: int, name: str = "event") -> bytes:
 
 
 def signed_event(payload: bytes, sender: Identity, now_ms: int, name: str = "event", did: str = "") -> SignedText:
-    """The envelope to send. Raises BadEvent, so that nobody signs what no agent would read."""
+    """Sign an event and return its envelope. Raise BadEvent for an event that no agent could parse."""
     return SignedText(EVENT_TYPE, read_event(stamped(payload, now_ms, name), name).payload).signed_by(sender, did)
 
 
 def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
-    """The event in an envelope, with its proven signers. Raises BadEvent. `require_for` fits it to a clause."""
+    """Return an envelope's event with its verified signers, or raise BadEvent. See `require_for` for further checks."""
     try:
         text = read_signed(envelope, EVENT_TYPE, "event", BadEvent)
     except BadEvent:
@@ -107,7 +107,7 @@ def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
 
 
 def kept_event(clause: Clause, content: bytes) -> Event:
-    """The event of a case from its file, unchecked. Only the event of a sender has an envelope."""
+    """Parse a case's stored event without verifying it. Only an event from an external sender has an envelope."""
     return read_event(read_signed(content, EVENT_TYPE).payload if clause.on.senders else content)
 
 
@@ -119,7 +119,7 @@ def require_labels(clause: Clause, event: Event) -> None:
 
 
 def require_for(clause: Clause, event: Event, now_ms: int) -> None:
-    """Raises BadEvent unless sender, source, region, domain and time fit the clause."""
+    """Raise BadEvent unless the event's sender, source, region, domain and time fit the clause."""
     if not set(event.signers) & set(clause.on.senders):
         senders = ", ".join(map(clause.name_of, clause.on.senders)) or "none"
         said = (
@@ -143,13 +143,13 @@ def require_for(clause: Clause, event: Event, now_ms: int) -> None:
 
 
 def checked_event(envelope: bytes, clause: Clause, now_ms: int, resolve: Resolver = no_resolver) -> Event:
-    """Raises BadEvent. `conditions.is_met` then says whether the event starts a case."""
+    """Verify an event for a clause, or raise BadEvent. `conditions.is_met` then decides whether it starts a case."""
     event = opened_event(envelope, resolve)
     require_for(clause, event, now_ms)
     return event
 
 
 def own_event(clause: Clause, source: str, event_id: str, at_ms: int, data: Mapping[str, Any]) -> Event:
-    """What the agent writes for a schedule, or for the end of another case."""
+    """Build the event that the agent itself creates for a scheduled run or for the end of another case."""
     fields = {"specversion": "1.0", "id": event_id, "source": source, "type": f"quorate.{clause.on.kind}"}
     return read_event(json_bytes({**fields, "time": time_text(at_ms), "region": clause.region, "data": data}))

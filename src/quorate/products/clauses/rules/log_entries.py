@@ -1,7 +1,7 @@
-"""The entries of an agent's log. Cases make them; index, export and witnesses read them.
+"""The entry types of an agent's audit log. Cases write them; the index, exports and witnesses read them.
 
-An entry is one line of JSON with sorted keys, so that a program in any language can read it. It never holds a document
-or personal data. It names a file beside the log by its SHA-256, and a private value by a salted digest.
+An entry is one line of JSON with sorted keys, so that any language can parse it. It never holds a document or personal
+data. It refers to a stored file by its SHA-256, and to a private value by a salted digest.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ import msgspec
 from quorate.errors import BrokenLog, InvalidField, TooLarge
 
 ENTRY_BYTES_MAX = 65_535
-"""A bundle of entries gives each length in two bytes."""
+"""The limit exists because a batch of stored entries encodes each length in two bytes."""
 
 FileName: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
-"""The SHA-256 of a file that lies beside the log."""
+"""The SHA-256 of a file that is stored next to the log."""
 
 
 def file_name(content: bytes) -> FileName:
@@ -30,8 +30,8 @@ class _Fields(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class EntryLabels(_Fields, frozen=True, kw_only=True):
-    """What an entry is found by. `clause` is name@version, and `model` the program of a step. A label that does not
-    apply is "-", so that a forgotten label is an error."""
+    """The labels by which an entry can be searched. `clause` is name@version, and `model` is the step's program. A
+    label that does not apply must be "-", so that a forgotten label is detected."""
 
     clause: str
     region: str
@@ -67,7 +67,7 @@ class _OfStep(_OfCase, frozen=True, kw_only=True):
 
 
 class LogOpened(_Entry, frozen=True, kw_only=True, tag="log"):
-    """Entry 0. `key` verifies the checkpoints. `binding` is the owner's signature of origin, key and network."""
+    """Entry 0. `key` verifies the log's checkpoints. `binding` is the owner's signature of origin, key and network."""
 
     origin: str
     key: str
@@ -77,7 +77,7 @@ class LogOpened(_Entry, frozen=True, kw_only=True, tag="log"):
 
 
 class TextPublished(_Entry, frozen=True, kw_only=True, tag="published"):
-    """`envelope` is the signed text, and `digest` the SHA-256 of the text itself."""
+    """A clause, policy or order was published. `envelope` is its signed file, and `digest` the hash of the text."""
 
     text: Literal["clause", "policy", "order"]
     name: str
@@ -91,7 +91,7 @@ class TextWithdrawn(_Entry, frozen=True, kw_only=True, tag="withdrawn"):
 
 
 class EventReceived(_Entry, frozen=True, kw_only=True, tag="event"):
-    """A signed event that started no case. A `conflict` has the id of an earlier event and other content."""
+    """A signed event that started no case. A `conflict` has the id of an earlier event but different content."""
 
     source: str
     event_id: str
@@ -100,8 +100,8 @@ class EventReceived(_Entry, frozen=True, kw_only=True, tag="event"):
 
 
 class CaseStarted(_OfCase, frozen=True, kw_only=True, tag="started"):
-    """`clause` is the digest of the text. `event` is the signed event; for another trigger the agent wrote it.
-    Only a case that replaces a failed one has the key `takes_over`."""
+    """A case started. `clause` is the digest of the clause's text. `event` is the sender's signed event, or one that
+    the agent created for another trigger. `takes_over` is present only if the case replaces a failed case."""
 
     clause: FileName
     trigger: Literal["event", "schedule", "after", "forecast"]
@@ -112,9 +112,9 @@ class CaseStarted(_OfCase, frozen=True, kw_only=True, tag="started"):
 
 
 class StepJudged(_OfStep, frozen=True, kw_only=True, tag="decision"):
-    """`policies` are the digests of the texts that stood, and `question` is what they were asked. `left_out` counts
-    the providers that each rule has refused. `credentials` are those that the step has relied on. `policy` is the
-    name@version that has the `rule`. `shadow` says what each policy in shadow mode would have done."""
+    """A policy decision on a step. `policies` are the digests of the policies in force, and `question` is their input.
+    `left_out` counts the providers that each rule rejected. `credentials` are those that the step relied on. `policy`
+    is the name@version that contains `rule`. `shadow` holds the decisions of policies in shadow mode."""
 
     allowed: bool
     rule: str
@@ -128,8 +128,8 @@ class StepJudged(_OfStep, frozen=True, kw_only=True, tag="decision"):
 
 
 class StepInput(_Fields, frozen=True, kw_only=True):
-    """One file of a step. `source` is the clause's word for where it comes from. If `salted`, the digest is that of
-    a salt and the content, and the file with that name holds both."""
+    """One input file of a step. `source` is its origin as written in the clause. If `salted`, the digest covers a salt
+    and the content, and the stored file with that name holds both."""
 
     name: str
     source: str
@@ -138,8 +138,8 @@ class StepInput(_Fields, frozen=True, kw_only=True):
 
 
 class StepSubmitted(_OfStep, frozen=True, kw_only=True, tag="submitted"):
-    """`opening` is a private file with the salt of a sealed job's commitment to its input (`JobKeys.secret.salt`). With
-    it, a reader can see that the job got exactly these inputs."""
+    """A step's job was submitted. For a sealed job, `opening` is a private file with the salt of its input commitment
+    (`JobKeys.secret.salt`), with which a reader can verify that the job received exactly these inputs."""
 
     job: str
     program: FileName
@@ -149,8 +149,8 @@ class StepSubmitted(_OfStep, frozen=True, kw_only=True, tag="submitted"):
 
 
 class StepVoted(_OfStep, frozen=True, kw_only=True, tag="vote"):
-    """The job has ended. Only a `verified` step has an `output`, which is salted if the step is private. See
-    `step_files.KeptOutput`. Only a verified step with proof stark has the key `proof`."""
+    """A step's job ended. Only a `verified` step has an `output`, which is salted if the step is private (see
+    `step_files.KeptOutput`). `proof` is present only for a verified step with the proof method stark."""
 
     job: str
     verified: bool
@@ -167,7 +167,7 @@ class StepLate(_OfStep, frozen=True, kw_only=True, tag="late"):
 
 
 class StepObjected(_OfStep, frozen=True, kw_only=True, tag="objection"):
-    """`envelope` is the witness's signed objection."""
+    """A witness objected to a step. `envelope` is the signed objection."""
 
     witness: str
     rule: str
@@ -175,7 +175,7 @@ class StepObjected(_OfStep, frozen=True, kw_only=True, tag="objection"):
 
 
 class PaymentAsked(_OfStep, frozen=True, kw_only=True, tag="owed"):
-    """What witnesses are asked to approve. The contract pays once for each `event`."""
+    """A payment that the witnesses are asked to approve. The contract pays once for each `event`."""
 
     contract: str
     event: str
@@ -191,7 +191,7 @@ class PaymentApproved(_OfStep, frozen=True, kw_only=True, tag="approval"):
 
 
 class PaymentMade(_OfStep, frozen=True, kw_only=True, tag="payment"):
-    """`job` is the approval that moved the money."""
+    """A payment was made. `job` is the approval call that transferred the money."""
 
     job: str
     to: str
@@ -204,7 +204,7 @@ class CaseEnded(_OfCase, frozen=True, kw_only=True, tag="ended"):
 
 
 class CaseRewound(_OfStep, frozen=True, kw_only=True, tag="rewound"):
-    """`attempt` is the new one, which goes on at `step`."""
+    """A case was rewound. `attempt` is the number of the new attempt, which starts at `step`."""
 
     reason: str
 
@@ -247,7 +247,7 @@ def entry_bytes(entry: Entry) -> bytes:
 
 
 def entry_of(data: bytes) -> Entry:
-    """Reads an entry. Only one spelling is accepted, so two readers cannot take one entry for two things."""
+    """Parse an entry. Only the canonical encoding is accepted, so that all readers interpret it the same way."""
     try:
         entry = _DECODER.decode(data)
     except (msgspec.DecodeError, InvalidField, UnicodeDecodeError, RecursionError) as fault:
@@ -260,5 +260,5 @@ def entry_of(data: bytes) -> Entry:
 
 
 def trail_of(entries: Iterable[bytes]) -> str:
-    """One digest for the entries of a case, in their order. Witnesses approve a payment for this trail."""
+    """Return the trail: one digest of a case's entries in order. A witness's approval is bound to this digest."""
     return file_name(b"".join(hashlib.sha256(entry).digest() for entry in entries))

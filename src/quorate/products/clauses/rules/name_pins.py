@@ -1,4 +1,4 @@
-"""Writes into the text of a clause what its names and paths stand for, so that the signatures bind that too."""
+"""Writes the ids behind a clause's names and the digests of its files into its text, so that signatures bind them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.texts.strict_parsers import read_toml
 
 
 def pinned(data: bytes, names: Mapping[str, str], files: Mapping[str, str], name: str) -> bytes:
-    """The text with these further [names] and exactly these [files]. Every other line stays as it was written."""
+    """Return the text with `names` added to [names] and with `files` as [files]. All other lines stay unchanged."""
     before = read_toml(data, name)
     wanted = {"names": {**before.get("names", {}), **names}, "files": dict(files)}
     text = data.decode()

@@ -1,4 +1,4 @@
-"""Reads the file of a clause, and rejects what could not run. docs/spec/clauses.md describes its keys."""
+"""Parses and validates a clause file. docs/spec/clauses.md describes its keys."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _End = Literal["done", "paid", "not met", "denied", "stopped", "failed"]
 _PATH = re.compile(r"(?=.{1,128}\Z)\w[\w.-]*(/\w[\w.-]*)*", re.ASCII)
 _FUNCTION = re.compile(r"[a-z][a-z0-9_-]{0,39}")
 _HIDDEN = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u200b\u2028-\u202e\u2066-\u2069]")
-"""These characters can make a signer read another text than the one that counts."""
+"""Invisible characters, which could show a signer a different text from the one that is parsed."""
 
 _TRIGGER_KEYS = {
     "event": {"senders", "when", "late"},
@@ -133,8 +133,8 @@ class _ClauseTable(_Table, frozen=True, kw_only=True):
 
 
 def read_clause(data: bytes, name: str = "clause", unbound: list[str] | None = None, edition: Edition = 1) -> Clause:
-    """Raises BadText, which names `name` and the key. With `unbound`, the text is a draft: its files need no digests
-    yet, and names that stand for nothing are added to that list. `edition` holds if the text names none."""
+    """Parse a clause, or raise BadText with `name` and the key. With `unbound`, the text is a draft: its files need no
+    digests yet, and undefined names are appended to that list. `edition` applies if the text specifies none."""
     table = typed(read_toml(data, name), _ClauseTable, name)
     if hidden := _HIDDEN.search(data.decode()):
         raise BadText(
@@ -152,8 +152,8 @@ def read_clause(data: bytes, name: str = "clause", unbound: list[str] | None = N
 def checked_clause(
     text: SignedText, resolve: Resolver = no_resolver, standing: Clause | None = None
 ) -> tuple[Clause, tuple[str, ...]]:
-    """The clause, and the authorities that signed it. `standing` is the last version of that name, also if it was
-    withdrawn. Raises BadText, BadSignature, TooFewSignatures or StaleText."""
+    """Verify a signed clause, and return it with the authorities that signed it. `standing` is the previous version of
+    that name, even if withdrawn. Raise BadText, BadSignature, TooFewSignatures or StaleText."""
     if text.payload_type != CLAUSE_TYPE:
         raise BadText(
             f"the envelope contains {text.payload_type!r} instead of a clause", field="envelope", limit=CLAUSE_TYPE
@@ -230,7 +230,7 @@ class _Reader:
         return word if self._is_unbound(word) else did_named(word, self._table.names, field)
 
     def _id(self, word: str, field: str) -> str:
-        """The id of an account or a contract."""
+        """Resolve a name to the id of an account or a contract."""
         found = self._table.names.get(word, word).removeprefix(DID)
         if not self._is_unbound(word) and not re.fullmatch("[0-9a-f]{64}", found):
             fix = f'put {word[:48]} = "ID" under [names]'
@@ -282,7 +282,7 @@ class _Reader:
         return tuple(steps)
 
     def _late(self) -> Step | None:
-        """It may start at any time, so it cannot read the output of a step."""
+        """Parse the [late] step. It may start at any time, so it cannot read the output of another step."""
         table, field = self._table.late, f"{self._name}: {LATE}"
         if table is None:
             return None
@@ -358,7 +358,8 @@ class _Reader:
         )
 
     def _proved(self, step: Step, table: _StepTable, field: str) -> Step:
-        """The authorities sign the bytecode, and not its source, because that is what a proof is about."""
+        """Parse a proved step. It must name bytecode rather than source code, because the proof is about the
+        bytecode."""
         program = table.run or ""
         if not (_PATH.fullmatch(program) and program.endswith(".mhb")):
             fix = "build bytecode from a contract with quorate contract build, or use the proof method quorum"
@@ -440,19 +441,19 @@ def _once_for(table: _StepTable, field: str) -> tuple[str, ...]:
 
 
 def steps_read_by(expression: Expression) -> tuple[str, ...]:
-    """The steps whose outputs it reads. An empty name stands for a use of `steps` that is not `steps.NAME`."""
+    """Return the names of the steps that the expression reads, and "" for a use of `steps` other than `steps.NAME`."""
     tokens = ["", *tokens_of(expression.text), "", ""]
     places = (at for at, token in enumerate(tokens) if token == "steps" and not _is_field(tokens, at))
     return tuple(dict.fromkeys(tokens[at + 2] if tokens[at + 1] == "." else "" for at in places))
 
 
 def _is_field(tokens: Sequence[str], at: int) -> bool:
-    """In CEL, `.steps` with nothing before the dot is the variable."""
+    """Return whether the token at `at` is a field access. In CEL, `.steps` without an operand is the variable."""
     return tokens[at - 1] == "." and tokens[at - 2] != "in" and bool(re.fullmatch(r"\w+|[\])}]", tokens[at - 2]))
 
 
 def _require_sources(step: Step, before: Sequence[Step], field: str) -> None:
-    """A step reads only earlier steps, and a public job reads nothing private."""
+    """Check that the step reads only earlier steps, and that a public job reads nothing private."""
     earlier = {each.name: each for each in before}
     known = ["event", "event.data", "file", "sealed", *(f"steps.{name}" for name in earlier)]
     for each in step.inputs:
@@ -489,7 +490,7 @@ def _spelled(key: str) -> str:
 
 
 def _kind(table: _Table, kinds: Mapping[str, set[str]], always: set[str], field: str) -> str:
-    """The one key that says what the table is. A key that this kind would ignore is refused."""
+    """Return the one key that determines the table's kind. Reject any key that this kind would ignore."""
     given = {key for key in table.__struct_fields__ if getattr(table, key) is not None}
     if len(found := given & set(kinds)) != 1:
         raise BadText(f"this table needs exactly one of {', '.join(kinds)} as a key in the clause file", field=field)
