@@ -56,7 +56,7 @@ def step_output(step: Step, content: bytes) -> Any:
 
 def is_met(clause: Clause, event: Event) -> bool:
     """Return whether the event meets the trigger's condition. Raise BadEvent if, for example, a field is missing."""
-    answer = _answer(clause.on.when, {"event": _fields(event, clause.edition)})
+    answer = _evaluate(clause.on.when, {"event": _fields(event, clause.edition)})
     if isinstance(answer, Fault):
         raise BadEvent(answer.reason, field="data", fix=f"send the fields that the condition of {clause.id} reads")
     if answer:
@@ -66,7 +66,7 @@ def is_met(clause: Clause, event: Event) -> bool:
 
 def goes_on(step: Step, event: Event, outputs: Outputs) -> bool | Fault:
     """Evaluate the step's `go_on` condition. `outputs` must include the output of `step` itself."""
-    return _answer(step.go_on, {**_facts(step, event, outputs), "output": outputs.get(step.name)})
+    return _evaluate(step.go_on, {**_facts(step, event, outputs), "output": outputs.get(step.name)})
 
 
 def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
@@ -77,14 +77,14 @@ def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
     return Fault(_NEGATIVE) if amount < 0 else min(amount, step.amount_micro_max or amount)
 
 
-def amount_fault_words(fault: Fault, *, is_private: bool) -> str:
+def amount_fault_words(error: Fault, *, is_private: bool) -> str:
     """Describe a failed `amount` for the public log. Omit the details if they could quote a private output."""
-    if fault.reason == _NEGATIVE:
+    if error.reason == _NEGATIVE:
         return "amount is negative"
-    if fault.reason.startswith(not_whole := "the result is no whole number"):
-        return "amount is not an integer" + ("" if is_private else fault.reason.removeprefix(not_whole))
+    if error.reason.startswith(not_whole := "the result is no whole number"):
+        return "amount is not an integer" + ("" if is_private else error.reason.removeprefix(not_whole))
     return "`amount` cannot be evaluated" + (
-        "; `quorate clause check --try` says why" if is_private else f": {fault.reason}"
+        "; `quorate clause check --try` says why" if is_private else f": {error.reason}"
     )
 
 
@@ -104,7 +104,7 @@ def event_input(source: str, event: Event) -> bytes:
 
 def reading_words(clause: Clause, event: Event) -> str:
     """Format the event's data with the clause's `show` template, such as "143 mm in 24 h"."""
-    return _filled(clause.show, event.data) if clause.show else _listed(event.data)
+    return _fill_template(clause.show, event.data) if clause.show else _list_fields(event.data)
 
 
 def answer_words(clause: Clause, event: Event, *, met: bool) -> str:
@@ -121,8 +121,8 @@ def answer_words(clause: Clause, event: Event, *, met: bool) -> str:
 def output_words(step: Step, output: Any) -> str:
     """Format an output with the step's `show` template, such as "depth 0.9 m"."""
     if not isinstance(output, Mapping):
-        return "" if output is None else _word(output)
-    return _filled(step.show, output) if step.show else _listed(output)
+        return "" if output is None else _format_value(output)
+    return _fill_template(step.show, output) if step.show else _list_fields(output)
 
 
 def _fields(event: Event, edition: Edition) -> Any:
@@ -133,21 +133,21 @@ def _facts(step: Step, event: Event, outputs: Outputs) -> dict[str, Any]:
     return {"event": _fields(event, step.edition), "steps": outputs}
 
 
-def _answer(condition: Condition | None, facts: Mapping[str, Any]) -> bool | Fault:
+def _evaluate(condition: Condition | None, facts: Mapping[str, Any]) -> bool | Fault:
     """Evaluate a condition. A field that is compared with a number must be a number, unless `has` guards it and it is
     absent. Plain CEL would accept "143" != 0 as true, and would ignore an error next to `|| true`."""
     if condition is None:
         return True
     if condition.tree is None:
-        return _answer_in_edition_1(condition, facts)
+        return _evaluate_in_edition_1(condition, facts)
     flaw = next(filter(None, (field.flaw(facts) for field in condition.number_fields)), "")
     return Fault(flaw[:200]) if flaw else condition.answer(facts)
 
 
-def _answer_in_edition_1(condition: Condition, facts: Mapping[str, Any]) -> bool | Fault:
+def _evaluate_in_edition_1(condition: Condition, facts: Mapping[str, Any]) -> bool | Fault:
     """Evaluate a condition, type-checking only comparisons like `a.b > 1`. Signed clauses rely on this behaviour."""
     for path, _, _ in _comparisons(condition):
-        value = _at(facts, path)
+        value = _get_path(facts, path)
         if value is _MISSING and "has(" in _bare(condition) and _is_guarded(path, condition):
             continue
         if type(value) not in (int, float):
@@ -169,23 +169,23 @@ def _comparisons(condition: Condition) -> Iterator[_Comparison]:
         yield _Comparison(*found.group(1, 2, 3)) if found[1] else _Comparison(found[6], _MIRRORED[found[5]], found[4])
 
 
-def _at(value: Any, path: str) -> Any:
+def _get_path(value: Any, path: str) -> Any:
     for key in path.split("."):
         value = value.get(key, _MISSING) if isinstance(value, Mapping) else _MISSING
     return value
 
 
-def _word(value: Any) -> str:
+def _format_value(value: Any) -> str:
     """Format an untrusted value so that it is safe to print on a terminal."""
     text = f"{value:,}" if type(value) in (int, float) else value if isinstance(value, str) else "?"
     text = str(value).lower() if isinstance(value, bool) else text
     return "".join(character if character.isprintable() else "?" for character in text[:60])
 
 
-def _filled(words: str, values: Mapping[str, Any]) -> str:
-    return _word(re.sub(r"\{([\w.]+)\}", lambda found: _word(_at(values, found[1])), words))
+def _fill_template(words: str, values: Mapping[str, Any]) -> str:
+    return _format_value(re.sub(r"\{([\w.]+)\}", lambda found: _format_value(_get_path(values, found[1])), words))
 
 
-def _listed(values: Mapping[str, Any]) -> str:
+def _list_fields(values: Mapping[str, Any]) -> str:
     plain = [key for key in sorted(values) if isinstance(values[key], int | float | str)]
-    return ", ".join(f"{_word(key)} {_word(values[key])}" for key in plain[:3])
+    return ", ".join(f"{_format_value(key)} {_format_value(values[key])}" for key in plain[:3])

@@ -141,8 +141,8 @@ class CoverState(NamedTuple):
         Args:
             account: The id of a witness's account.
         """
-        seat = self.terms.seat_of(account)
-        return any(key.startswith(b"v") and key[-1] == seat for key in self.state)
+        index = self.terms.seat_of(account)
+        return any(key.startswith(b"v") and key[-1] == index for key in self.state)
 
     def has_consent_to_end(self, account: bytes) -> bool:
         """Return whether a witness has agreed to end the cover.
@@ -150,8 +150,8 @@ class CoverState(NamedTuple):
         Args:
             account: The id of a witness's account.
         """
-        seat = self.terms.seat_of(account)
-        return seat is not None and b"c" + bytes([seat]) in self.state
+        index = self.terms.seat_of(account)
+        return index is not None and b"c" + bytes([index]) in self.state
 
     def key_of(self, event: bytes) -> bytes:
         """Return the part of an event id for which the cover pays only once.
@@ -195,9 +195,9 @@ class CoverState(NamedTuple):
             account: The id of a witness's account.
             payout: The proposed payment.
         """
-        seat = self.terms.seat_of(account)
+        index = self.terms.seat_of(account)
         key = self.key_of(payout.event)
-        vote = None if seat is None else self.state.get(b"v" + key + bytes([seat]))
+        vote = None if index is None else self.state.get(b"v" + key + bytes([index]))
         return vote == blake3(payout.record + payout.event[len(key) :]).digest()
 
     def refusal(self, payout: Payout) -> str:

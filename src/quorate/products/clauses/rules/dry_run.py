@@ -31,12 +31,12 @@ def tried_events(clause: Clause, lines: bytes, now_ms: int) -> Iterator[TriedEve
     for number, line in enumerate(lines.split(b"\n"), 1):
         if line.strip():
             try:
-                yield _tried(clause, number, stamped(line, now_ms), seen)
-            except BadEvent as fault:
-                yield TriedEvent(number, "", "refused", f"{fault.field}: {fault.message}")
+                yield _try_event(clause, number, stamped(line, now_ms), seen)
+            except BadEvent as error:
+                yield TriedEvent(number, "", "refused", f"{error.field}: {error.message}")
 
 
-def _tried(clause: Clause, number: int, line: bytes, seen: dict[str, str]) -> TriedEvent:
+def _try_event(clause: Clause, number: int, line: bytes, seen: dict[str, str]) -> TriedEvent:
     event = read_event(line)
     require_labels(clause, event)
     if seen.get(event.id) == event.content:

@@ -99,8 +99,8 @@ def opened_event(envelope: bytes, resolve: Resolver = no_resolver) -> Event:
     event = read_event(text.payload)
     try:
         signers = signers_of(text, resolve)
-    except BadSignature as fault:
-        raise BadEvent(fault.message, field="event", fix=_SIGN) from None
+    except BadSignature as error:
+        raise BadEvent(error.message, field="event", fix=_SIGN) from None
     if not signers:
         raise BadEvent("the event is not signed", field="event", fix=_SIGN)
     return msgspec.structs.replace(event, signers=signers)
@@ -122,11 +122,11 @@ def require_for(clause: Clause, event: Event, now_ms: int) -> None:
     """Raise BadEvent unless the event's sender, source, region, domain and time fit the clause."""
     if not set(event.signers) & set(clause.on.senders):
         senders = ", ".join(map(clause.name_of, clause.on.senders)) or "none"
-        said = (
+        message = (
             f"{clause.id} accepts no events from {clause.name_of(event.signers[0])[:80] if event.signers else 'nobody'}"
         )
         raise BadEvent(
-            said, field="sender", limit=senders, fix="sign the event with a key that the clause lists: --as NAME"
+            message, field="sender", limit=senders, fix="sign the event with a key that the clause lists: --as NAME"
         )
     require_labels(clause, event)
     if event.at_ms > now_ms + AHEAD_MS_MAX:

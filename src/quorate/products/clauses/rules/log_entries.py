@@ -250,8 +250,8 @@ def entry_of(data: bytes) -> Entry:
     """Parse an entry. Only the canonical encoding is accepted, so that all readers interpret it the same way."""
     try:
         entry = _DECODER.decode(data)
-    except (msgspec.DecodeError, InvalidField, UnicodeDecodeError, RecursionError) as fault:
-        raise BrokenLog(f"the audit log entry cannot be parsed: {fault}", field="entry") from None
+    except (msgspec.DecodeError, InvalidField, UnicodeDecodeError, RecursionError) as error:
+        raise BrokenLog(f"the audit log entry cannot be parsed: {error}", field="entry") from None
     if _ENCODER.encode(entry) != data:
         raise BrokenLog(
             "the audit log entry is not in canonical form (the exact bytes that Quorate writes)", field="entry"

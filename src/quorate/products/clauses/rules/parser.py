@@ -144,8 +144,8 @@ def read_clause(data: bytes, name: str = "clause", unbound: list[str] | None = N
         )
     clause = _Reader(table, name, unbound, table.conditions or edition).clause(file_name(data))
     if unbound is None and (odd := set(clause.files) ^ {*clause.public_paths, *clause.pinned_paths}):
-        said = f"the file {min(odd)[:128]} {'is not used' if min(odd) in clause.files else 'has no digest'}"
-        raise BadText(said, field=f"{name}: files", fix="run `quorate clause sign`, which writes the digests")
+        message = f"the file {min(odd)[:128]} {'is not used' if min(odd) in clause.files else 'has no digest'}"
+        raise BadText(message, field=f"{name}: files", fix="run `quorate clause sign`, which writes the digests")
     return clause
 
 
@@ -199,8 +199,8 @@ class _Reader:
             fork_of=table.fork_of or "",
         )
         if clause.keep_ms <= clause.on.late_ms and clause.on.senders:
-            said = "`keep` is not longer than `late`, so a repeated event could be mistaken for a new one"
-            raise BadText(said, field=f"{self._name}: on.keep")
+            message = "`keep` is not longer than `late`, so a repeated event could be mistaken for a new one"
+            raise BadText(message, field=f"{self._name}: on.keep")
         if both := set(clause.public_paths) & set(clause.sealed_paths):
             raise BadText(
                 f"the file {min(both)} is used as both a public and a sealed input", field=f"{self._name}: input"
@@ -214,9 +214,12 @@ class _Reader:
         if clause.on.kind == "schedule" and clause.steps[-1].once_for:
             try:
                 payment_key(clause.steps[-1], run_event(clause, 0))
-            except BadEvent as fault:
-                said, fix = f"a scheduled run has no field {fault.field}", 'write ["day"], or ["event.id"] for each run'
-                raise BadText(said, field=f"{self._name}: once_for", fix=fix) from None
+            except BadEvent as error:
+                message, fix = (
+                    f"a scheduled run has no field {error.field}",
+                    'write ["day"], or ["event.id"] for each run',
+                )
+                raise BadText(message, field=f"{self._name}: once_for", fix=fix) from None
         return clause
 
     def _is_unbound(self, word: str) -> bool:
@@ -429,15 +432,15 @@ def _pins(table: _StepTable, field: str) -> tuple[str, ...]:
 def _operators(table: _StepTable, field: str) -> tuple[str, ...]:
     try:
         return operators_named(table.operators or ())
-    except InvalidField as fault:
-        raise BadText(fault.message, field=f"{field}.operators", limit=fault.limit, fix=fault.fix) from None
+    except InvalidField as error:
+        raise BadText(error.message, field=f"{field}.operators", limit=error.limit, fix=error.fix) from None
 
 
 def _once_for(table: _StepTable, field: str) -> tuple[str, ...]:
     try:
         return () if table.once_for is None else key_fields(table.once_for)
-    except InvalidField as fault:
-        raise BadText(fault.message, field=f"{field}.once_for", limit=fault.limit) from None
+    except InvalidField as error:
+        raise BadText(error.message, field=f"{field}.once_for", limit=error.limit) from None
 
 
 def steps_read_by(expression: Expression) -> tuple[str, ...]:
@@ -470,8 +473,8 @@ def _require_sources(step: Step, before: Sequence[Step], field: str) -> None:
                 limit=", ".join(known),
             )
         if not step.private and (each.is_sealed or (each.step and earlier[each.step].private)):
-            said = f"{each.name} is private, and this step would publish it"
-            raise BadText(said, field=f"{field}.input", fix="add private = true")
+            message = f"{each.name} is private, and this step would publish it"
+            raise BadText(message, field=f"{field}.input", fix="add private = true")
     for expression in filter(None, (step.go_on, step.amount, *step.values)):
         for name in steps_read_by(expression):
             if name not in earlier:
