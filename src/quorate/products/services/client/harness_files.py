@@ -1,4 +1,4 @@
-"""The files of the harness, which travel with each Python app of edition 2."""
+"""The files of the harness: the code that is uploaded with each Python app of edition 2 and calls the app."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ HARNESS_PACKAGE = "_quorate_app"
 
 
 def harness_files() -> dict[str, bytes]:
-    """By their paths in the release."""
+    """Return the harness's source files, by their paths in the release."""
     sources = sorted(Path(guest.__file__).parent.glob("*.py"))
     return {f"{PACKAGES}{HARNESS_PACKAGE}/{source.name}": source.read_bytes() for source in sources}
 
 
 def bcrypt_files(version: str) -> dict[str, bytes]:
-    """By their paths among the packages."""
+    """Return a `bcrypt` package that forwards to the harness's implementation, by path in the packages directory."""
     module = f"globals().update(__import__('{HARNESS_PACKAGE}.bcrypt').bcrypt.names_of({version!a}))\n"
     metadata = f"Metadata-Version: 2.1\nName: bcrypt\nVersion: {version}\n"
     return {"bcrypt.py": module.encode(), f"bcrypt-{version}.dist-info/METADATA": metadata.encode()}

@@ -1,4 +1,4 @@
-"""Whether a service runs. The ledger alone cannot say: it sees work once an hour, and does not see a member die."""
+"""Checks whether a service is running. The ledger is not enough: it records work hourly, and misses crashed members."""
 
 from __future__ import annotations
 
@@ -14,12 +14,14 @@ from quorate.model.services.service_admin_calls import AskHead, HeadShown
 from quorate.products.services.client.member_calls import ServiceMembers, outcomes
 
 STANDING_S = 3.0
-"""So long a list waits for the members of one service. A lost call is repeated once in that time."""
+"""How long a listing waits for the members of one service. This allows one retry of a lost call."""
 StandingCode: TypeAlias = Halt | Literal["running", "lapsed", "no_program", "too_few_members", "unknown"]
 
 
 class ServiceStanding(NamedTuple):
-    """It is `unknown` if the members cannot be asked, or differ. With `too_few_members`, so many are `answering`."""
+    """The status of a service. `state` is `unknown` if the members cannot be queried or disagree.
+    For `too_few_members`, `answering` is the number of members that responded.
+    """
 
     record: ServiceRecord
     state: StandingCode
@@ -27,7 +29,7 @@ class ServiceStanding(NamedTuple):
 
 
 def halt_on_ledger(record: ServiceRecord, now_ms: int) -> StandingCode | None:
-    """What is sure without the members."""
+    """Return the reason why the service is halted, if the ledger's record alone shows one."""
     if has_lapsed(record, now_ms):
         return "lapsed"
     if record.status != "running":
@@ -40,7 +42,7 @@ def halt_on_ledger(record: ServiceRecord, now_ms: int) -> StandingCode | None:
 
 
 async def standing_at(members: ServiceMembers, now_ms: int) -> ServiceStanding:
-    """It runs if so many members could take a message as must sign its answer."""
+    """Query the members, and return the status that is reported by as many as must sign a response."""
     record = members.record
     said = Counter[StandingCode]()
     faults = list[QuorateError]()
@@ -53,7 +55,7 @@ async def standing_at(members: ServiceMembers, now_ms: int) -> ServiceStanding:
                     said[state] += 1
                     if said[state] >= record.needed:
                         return ServiceStanding(record, state)
-    is_refused = any(isinstance(fault, UserError) for fault in faults)  # by the node, so no member has heard it
+    is_refused = any(isinstance(fault, UserError) for fault in faults)  # our own node rejected the call
     if is_refused or said.total() >= record.needed:
         return ServiceStanding(record, "unknown")
     return ServiceStanding(record, "too_few_members", said.total())

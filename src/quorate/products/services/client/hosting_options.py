@@ -1,4 +1,4 @@
-"""What an owner asks of a service, and what follows from it for the ledger. No IO."""
+"""The owner's hosting options, and the ledger terms that follow from them. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ class HostingWish:
         """
         before, prices = record.terms, [seat.hosting for seat in record.seats]
         least, most = self.copies or (before.copies_min, before.copies_max)
-        # Nobody knows yet who the copies will be, so they count at the prices of the seats.
+        # The read replicas are not chosen yet, so their cost is estimated from the prices of the voting replicas.
         usual = estimate_daily_limit(prices * (1 + most), len(prices), most)
         day = MicroCredits(self.spend_day_micro or (usual if is_new else before.spend_day_micro))
         days = self.days or (USUAL_DAYS if is_new else 0)
@@ -182,8 +182,9 @@ USUAL = HostingWish()
 
 
 class Serving(NamedTuple):
-    """A service as the ledger and its members show it. `halted` says why it refuses visitors, if it does. After
-    `serve`, it `is_new_version` unless that program ran already. `label` is the owner's name for the version."""
+    """The status of a service. `halted` is the reason why it rejects visitors, if it does. `is_new_version` is set
+    if `serve` has deployed a different program. `label` is the owner's name for the version.
+    """
 
     record: ServiceRecord
     head: ServiceHead

@@ -1,5 +1,5 @@
-"""Gives a release the secret from which its app draws random numbers on import. Without it, everybody who has the
-source of the app could compute a key such as `app.secret_key = os.urandom(24)`."""
+"""Adds a secret to a release, which seeds the random numbers that its app uses at import time. Without it, anyone with
+the app's source could compute a key such as `app.secret_key = os.urandom(24)`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SALT_PATH = f"{PACKAGES}{HARNESS_PACKAGE}/salt"
 
 
 def salted(release: Release, pieces: Pieces, key: ServiceKey) -> Release:
-    """The salt is the same in all versions of one service. `pieces` gets the new ones."""
+    """Return the release with a salt file, the same for all versions of a service. Add the new chunks to `pieces`."""
     if release.kind != "python" or release.edition == 1:
         return release
     return replace(release, files=_with_file(pieces, release.files, SALT_PATH, key.keyed("import salt"))[0])

@@ -1,4 +1,4 @@
-"""One service on this machine alone, without a network. It runs its messages exactly as members do."""
+"""Runs one service on this machine, without a network. Messages are executed exactly as on the members."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ from quorate.products.services.runtime.runner_interface import AppRunner
 
 
 class HereService:
-    """The `Backend` of one service. `report` gets a line for each request."""
+    """The `Backend` of a local service. `report` is called with a log line for each request."""
 
     def __init__(self, name: str, store: HereStore, runner: AppRunner, report: Callable[[MessageLine], None]) -> None:
         self._name = name
@@ -53,7 +53,7 @@ class HereService:
         self._report = report
         self._program = ServiceProgram(store.key, runner, store)
         self._events = EventRing(store.head.count)
-        self._turn = asyncio.Lock()  # reads take turns too, because a message deletes the pieces of earlier states
+        self._turn = asyncio.Lock()  # reads lock too, because a message deletes the chunks of earlier states
         self._moved = asyncio.Event()
         self._has_warned = False
         self._elsewhere = Served(sentence(404, f"this gateway serves only {name}, at {name}.localhost"))
@@ -77,7 +77,7 @@ class HereService:
         force: bool = False,
         has_default_memory: bool = False,
     ) -> bool:
-        """Makes it the program, and says whether it is a new one. Raises BadScript if it fails its trial."""
+        """Deploy the release, and return whether it is new. Raises BadScript if it fails its trial run."""
         store = self._store
         if release.is_native and (missing := await prepare_machine(progress)):
             said = f"edition 3 needs the native runtime, but {missing.message}"
@@ -96,7 +96,7 @@ class HereService:
             )
             if (digest := put_release(store, salted(release, store, store.key))) == store.head.release:
                 return False
-            # Tried first, so that a version that does not start uses up no number.
+            # Do a trial run first, so that a version that does not start uses up no version number.
             shown = await Trial(self._program, self._name, store.head, digest, now_ms()).run(store.migrations())
             if shown.verdict == "failed" and release.kind == "python":
                 await self._explain_failure(read_release(store, digest), progress)
@@ -115,7 +115,7 @@ class HereService:
             raise explain_start_fault(release, why, log, note)
 
     async def tick(self) -> None:
-        """Sends the ticks, until it is cancelled."""
+        """Send the app's timer messages when they are due, until cancelled."""
         while True:
             async with self._turn:
                 self._moved.clear()
@@ -159,7 +159,7 @@ class HereService:
     async def upload(self, name: str, message: ServiceMessage, body: bytes) -> Served:
         if name != self._name:
             return self._elsewhere
-        async with self._turn:  # from the first chunk on, because another message could sweep them
+        async with self._turn:  # lock before storing, or another message could garbage-collect the chunks
             request = replace(message.request, chunked=put_body(self._store, body))
             return await self._answer_once(replace(message, request=request))
 

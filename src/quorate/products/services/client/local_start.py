@@ -37,7 +37,7 @@ class NeedsRealLibraries(rollout.BrokenApp):
 
 
 class LogShown(Exception):
-    """The cause of a BadScript whose traceback the owner has been shown."""
+    """Set as the `__cause__` of a BadScript to indicate that the app's traceback was already displayed."""
 
 
 async def require_start(
@@ -48,15 +48,15 @@ async def require_start(
     *,
     is_new: bool,
 ) -> None:
-    """Start the release on an empty state, if this machine can. Raises BadScript after it has shown the app's log.
-
-    An existing service may need its data to start, so only a fault of its code counts. Its members judge the rest."""
+    """Start the release on an empty state, if this machine can. On failure, show its log and raise BadScript.
+    An existing service may need its data to start, so for it only import and syntax errors are reported.
+    """
     if sys.platform != "linux" or (release.is_native and await prepare_machine(note)):
         return
     scratch = HeldPieces()
     scratch.update(pieces)
     release = salted(release, scratch, ServiceKey(secrets.token_bytes(KEY_BYTES)))
-    with suppress(WorldError):  # the members may well have what this machine lacks
+    with suppress(WorldError):  # the members may have the runtime that this machine lacks
         async with AsyncExitStack() as stack:
             runner = make_runner()
             stack.push_async_callback(runner.close)
@@ -64,14 +64,14 @@ async def require_start(
                 return
             note("starting the app on this machine first")
             why, log = await find_start_fault(runner, release, NO_STATE, scratch)
-        from quorate.products.services.runtime.workers import DIED  # it needs what only Linux has
+        from quorate.products.services.runtime.workers import DIED  # importable only on Linux
 
         if why and DIED not in why and (is_new or _ABOUT_CODE.search(why)):
             raise explain_start_fault(release, why, log, note)
 
 
 async def find_start_fault(runner: AppRunner, release: Release, state: AppState, pieces: Pieces) -> tuple[str, bytes]:
-    """Return why a Python app does not start on the state, or an empty text, and what it has printed."""
+    """Start a Python app on `state`. Return the reason for a failure, or "", and the app's output."""
     why = await runner.trial(release, pieces)
     if release.edition == 1 and not why:
         return "", b""

@@ -1,4 +1,4 @@
-"""What `serve --here` keeps between its runs: one SQLite file with pieces, head and answers. It is not encrypted."""
+"""The storage of `serve --here`: one unencrypted SQLite file with the chunks, the head and the cached replies."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorate.model.units import DIGEST_BYTES, Digest
 
 ANSWERS_KEPT_MS = 86_400_000
 SWEEP_PIECES = 2048
-"""After so many new pieces, those of earlier states are deleted."""
+"""The chunks of earlier states are deleted after this many new chunks."""
 _SCHEMA = """
 pragma locking_mode = exclusive; pragma journal_mode = wal; pragma synchronous = normal;
 create table if not exists service (secret blob, head blob);
@@ -31,7 +31,7 @@ create table if not exists migrations (name text primary key);
 
 
 class HereStore:
-    """It is the `Pieces` of the service. New ones reach the disk together with the next head."""
+    """The chunk store (`Pieces`) of a local service. New chunks are committed together with the next head."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -77,7 +77,7 @@ class HereStore:
         return (row[0], decode(row[1], WebReply)) if row else None
 
     def migrations(self) -> set[str]:
-        """Those of all versions so far, whose releases may have been deleted."""
+        """Return the migrations of all versions so far, including those whose releases were deleted."""
         return {name for (name,) in self._db.execute("select name from migrations")}
 
     def keep(self, entry: SlotEntry) -> None:

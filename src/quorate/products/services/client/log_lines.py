@@ -11,7 +11,7 @@ from quorate.model.services.service_slot import SlotEntry
 from quorate.products.services.rules.read_notes import identify_note
 
 DATE_MS_MAX = 2**46
-"""A member could name a time that no calendar can print."""
+"""Later timestamps are ignored, because a malicious member could send one that cannot be formatted as a date."""
 
 
 class MessageLine(msgspec.Struct, frozen=True):
@@ -30,7 +30,7 @@ class MessageLine(msgspec.Struct, frozen=True):
 
 
 def lines_of_reads(notes: Iterable[ReadNote]) -> list[MessageLine]:
-    """One line for each thing that members have noted of reads, with its latest case."""
+    """Return one line for each distinct read problem that members have recorded, with its latest occurrence."""
     dated = sorted((note for note in notes if note.time_ms < DATE_MS_MAX), key=lambda note: note.time_ms)
     latest = {identify_note(note.text, note.log): note for note in dated}
     return [
@@ -40,7 +40,8 @@ def lines_of_reads(notes: Iterable[ReadNote]) -> list[MessageLine]:
 
 
 def lines_of(entry: SlotEntry) -> Iterator[MessageLine]:
-    """Quorate itself answers an order of the owner, and the log of the order ends with that answer."""
+    """Yield a line for each message. For an owner's command, which Quorate handles itself, the log includes the
+    reply."""
     for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
         request = f"{message.request.method} {message.request.target}"
         log = outcome.log.decode(errors="replace")

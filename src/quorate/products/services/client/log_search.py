@@ -1,4 +1,4 @@
-"""Searches the log of a service: its whole history, newest first, and the failed reads that its members have noted."""
+"""Searches a service's log: its whole history, newest first, and the failed reads that its members have recorded."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ NOTES_S = 3.0
 
 
 class LogSearch(msgspec.Struct, frozen=True):
-    """The `lines` that match, the oldest first. The messages from `start` to before `end` were searched, so a `start`
-    of 0 means that nothing older is left. `silent` names the operators whose failed reads could not be searched."""
+    """The result of a search of the messages in `range(start, end)`. `lines` are the matches, oldest first.
+    `silent` lists the operators that did not respond, so that their failed reads were not searched.
+    """
 
     lines: tuple[MessageLine, ...]
     start: int
@@ -33,7 +34,7 @@ async def search_log(
     before: int | None,
     may_continue: Callable[[int], bool],
 ) -> LogSearch:
-    """Find the `last` messages that contain `text`. A search that continues `before` a message leaves out the reads."""
+    """Find the `last` most recent messages that contain `text`. With `before`, failed reads are not searched."""
     if not text.strip():
         raise InvalidField("the text to search for is empty", field="search", fix="pass a word, such as Traceback")
     wanted = text.casefold()
@@ -59,7 +60,7 @@ def _contains(line: MessageLine, wanted: str) -> bool:
 
 
 def describe_silence(search: LogSearch) -> str:
-    """Say which members could not be asked, or return an empty text."""
+    """Return a warning that lists the members that did not respond, or ""."""
     if not search.silent:
         return ""
     return f"{', '.join(search.silent)} did not respond, so the failed reads noted there were not searched"

@@ -1,4 +1,4 @@
-"""The owner's calls to the members of one service. Whatever counts needs the signed word of several of them."""
+"""The owner's calls to the members of one service. Important results need signatures from several members."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ from quorate.products.services.rules.sealed_calls import answer_in, entries_from
 from quorate.receipt.service import verify_member_statement
 
 AGAIN_S, TRIES = 0.2, 25
-"""For a member that is a moment behind: the ledger's event, the key or the last slot is still on its way."""
+"""Retries for a member that lags slightly and has not yet received a ledger event, the key or the last slot."""
 T = TypeVar("T")
 
 
 class CallingTools(NamedTuple):
-    """`permit` lets the owner's node call now."""
+    """The dependencies of `ServiceMembers`. `permit` returns a current authorization for the owner's node."""
 
     api: ApiClient
     genesis: Genesis
@@ -55,7 +55,7 @@ class CallingTools(NamedTuple):
 
 
 class ConfirmedAnswer(NamedTuple):
-    """What several members have signed about one message. `head` is the one after its slot."""
+    """The outcome of one message, with the members' signatures in `words`. `head` is the head after its slot."""
 
     answered: MessageAnswered
     head: ServiceHead
@@ -63,7 +63,7 @@ class ConfirmedAnswer(NamedTuple):
 
 
 class ServiceMembers:
-    """The ledger has proved the `record`."""
+    """A client for the members of a service. `record` must already be verified against the ledger."""
 
     def __init__(self, record: ServiceRecord, key: ServiceKey, tools: CallingTools) -> None:
         self.record = record
@@ -71,13 +71,13 @@ class ServiceMembers:
         self._tools = tools
 
     async def ask(self, seat: ServiceSeat, question: Value, kind: type[V]) -> V:
-        """Raises NoNetwork, NotServing if the member declines, or a PeerError."""
+        """Send a request to one member. Raises NoNetwork, a PeerError, or NotServing if the member declines."""
         return answer_in(self.key, *await self._called(seat, question), kind)
 
     async def ask_everyone(
         self, question: Value, kind: type[V], seconds: float
     ) -> tuple[dict[NodeId, V], tuple[str, ...]]:
-        """Ask all seats and read replicas. Return the answers that came in time, and the operators of the others."""
+        """Query all voting and read replicas. Return the timely responses, and the operators that did not respond."""
         seats = (*self.record.seats, *self.record.copies)
         answers: dict[NodeId, V] = {}
 
@@ -90,10 +90,10 @@ class ServiceMembers:
         return answers, tuple(sorted(seat.operator for seat in seats if seat.member not in answers))
 
     async def insist(self, seat: ServiceSeat, question: Value, kind: type[V], *others: type[V]) -> V:
-        """Asks again for a while if the member declines. The answer may also be of the `others` kinds."""
+        """Like `ask`, but retry for a while if the member declines. `others` are further accepted response types."""
         for _ in range(TRIES):
             call, reply = await self._called(seat, question)
-            if not reply.sealed:  # `_called` has waited for the key long enough
+            if not reply.sealed:  # `_call` has already retried until the member should have the key
                 break
             with contextlib.suppress(NotServing):
                 return answer_in(self.key, call, reply, kind, *others)
@@ -101,7 +101,7 @@ class ServiceMembers:
         return answer_in(self.key, call, reply, kind, *others)
 
     async def _called(self, seat: ServiceSeat, question: Value) -> tuple[SealedCall, SealedReply]:
-        """A member that lacks the key gets it."""
+        """Make one encrypted call. While the member lacks the service key, send the key and retry."""
         tools, service = self._tools, self.record.service
         for _ in range(TRIES):
             call = sealed_call(self.key, service, seat.member, tools.draw(DIGEST_BYTES), question, tools.permit())
@@ -118,7 +118,7 @@ class ServiceMembers:
 
     @contextlib.asynccontextmanager
     async def at_once(self, work: Callable[[ServiceSeat], Awaitable[T]]) -> AsyncIterator[list[asyncio.Future[T]]]:
-        """Works with all seats at the same time. What is under way at the end of the block is given up."""
+        """Run `work` for all voting replicas concurrently, and cancel unfinished tasks when the block ends."""
         tasks: list[asyncio.Future[T]] = [asyncio.ensure_future(work(seat)) for seat in self.record.seats]
         try:
             yield tasks
@@ -128,7 +128,7 @@ class ServiceMembers:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def in_turn(self, work: Callable[[ServiceSeat], Awaitable[T]], first: Iterable[MemberWord] = ()) -> T:
-        """What the first member gives with which the work succeeds. It begins with those who have just answered."""
+        """Try `work` on each voting replica until it succeeds, beginning with the signers in `first`."""
         present, faults = {word.signed.signer for word in first}, list[QuorateError]()
         for seat in sorted(self.record.seats, key=lambda seat: seat.member not in present):
             try:
@@ -138,7 +138,7 @@ class ServiceMembers:
         raise faults[0]
 
     async def missing(self) -> list[ServiceSeat]:
-        """Nobody if enough seats answer. Otherwise those that do not."""
+        """Return the voting replicas that do not respond, or an empty list if enough of them respond."""
         left = list(self.record.seats)
 
         async def answered(seat: ServiceSeat) -> ServiceSeat:
@@ -153,18 +153,18 @@ class ServiceMembers:
                 if len(left) <= self.record.liars_max:
                     return []
         if refusal := next((fault for fault in faults if isinstance(fault, UserError)), None):
-            raise refusal  # of the node, which would refuse the calls to other members too
+            raise refusal  # our own node rejected the call, and would do so for any other member
         return left
 
     async def count(self) -> int:
-        """How many messages there are. An honest member has at least so many."""
+        """Return a number of messages that at least one honest member has reached."""
         record = self.record
         counts = list[int]()
         faults = list[QuorateError]()
         async with self.at_once(lambda seat: self.ask(seat, AskHead(), HeadShown)) as tasks:
             async for shown in outcomes(tasks, faults):
                 counts.append(shown.head.count)
-                # A liar and a member that is behind must not make a service look new: `serve` may end a new one.
+                # A malicious and a lagging member must not make the service look new: `serve` may delete a new one.
                 if len(counts) >= record.needed and all(counts) == any(counts):
                     break
         if len(counts) <= record.liars_max:
@@ -172,12 +172,12 @@ class ServiceMembers:
         return sorted(counts, reverse=True)[record.liars_max]
 
     async def head(self) -> ServiceHead:
-        """A recent head, for which an honest member vouches."""
+        """Return a recent head that at least one honest member has signed."""
         count = await self.count()
         return (await self.confirmed(count - 1)).head if count else build_first_head(self.record.service)
 
     async def confirmed(self, number: int, enough: int = 0) -> ConfirmedAnswer:
-        """By default, `enough` is one more than may lie."""
+        """Return the outcome of message `number` once `enough` members sign it; by default, at least one honest one."""
         enough, faults = enough or self.record.liars_max + 1, list[QuorateError]()
         words: dict[tuple[MessageAnswered, ServiceHead], list[MemberWord]] = {}
         async with self.at_once(partial(self._attested, number)) as tasks:
@@ -213,11 +213,11 @@ class ServiceMembers:
         return NotServing(said, field="members", limit=f"at least {enough}", fix=fix)
 
     def history(self, seat: ServiceSeat, number: int) -> AsyncIterator[SlotEntry]:
-        """The entries from message `number` on, as this member tells them. Nothing is checked."""
+        """Yield this member's history from message `number` on, without verifying it."""
         return entries_from(lambda question: self.ask(seat, question, HistoryPart), number)
 
     async def entries(self, number: int, last: ConfirmedAnswer) -> list[SlotEntry]:
-        """The entries from message `number` up to the confirmed one. Its head proves all of them."""
+        """Return the entries from message `number` up to `last`, verified by the hash chain that ends in its head."""
 
         async def told_by(seat: ServiceSeat) -> list[SlotEntry]:
             found = list[SlotEntry]()
@@ -237,8 +237,9 @@ class ServiceMembers:
         return await self.in_turn(told_by, last.words)
 
     async def require_ordered(self, seat: ServiceSeat, number: int, message: ServiceMessage) -> None:
-        """Raises WrongResult for an order that this member has invented, so that the owner's machine does not fetch
-        and run its program. An order by keys that were replaced since needs the word of other members."""
+        """Raise WrongResult if the member has forged an owner's command, so that its program is never fetched and run.
+        A command that was signed with keys that have since been replaced must be confirmed by other members.
+        """
         is_signed = is_owners_order(self.record, value_digest(self._tools.genesis), message)
         if not is_signed and (await self.confirmed(number)).answered.message != message_id(message):
             raise WrongResult(
@@ -246,11 +247,11 @@ class ServiceMembers:
             )
 
     async def fetch_release(self, seat: ServiceSeat, release: Digest, pieces: Pieces) -> None:
-        """A piece proves itself by its digest. Raises UnknownBlob if the member lacks one."""
+        """Fetch a release's chunks, and verify them by digest. Raises UnknownBlob if the member lacks one."""
         await self.fetch_tree(seat, Branch(release, RELEASE), pieces, "program")
 
     async def fetch_tree(self, seat: ServiceSeat, root: Branch, pieces: Pieces, noun: str) -> None:
-        """Fetch the chunks at and below `root`. Raise UnknownBlob, which calls it a `noun`, if the member lacks one."""
+        """Fetch the chunks at and below `root`. If one is missing, raise UnknownBlob with `noun` in the message."""
         while wanted := tuple(islice(find_missing_chunks(pieces, [root]), CALL_PIECES_MAX)):
             given = await self.ask(seat, AskPieces(wanted), PiecesGiven)
             if not [pieces.put(piece) for piece in given.pieces if blob_digest(piece) in wanted]:
@@ -260,7 +261,7 @@ class ServiceMembers:
 
 
 async def outcomes(tasks: list[asyncio.Future[T]], faults: list[QuorateError]) -> AsyncGenerator[T, None]:
-    """The results as they arrive. Errors go to `faults`."""
+    """Yield the results of the tasks as they finish, and append their errors to `faults`."""
     left = list(tasks)
     while left:
         await asyncio.wait(left, return_when=asyncio.FIRST_COMPLETED)

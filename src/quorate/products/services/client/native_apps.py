@@ -42,8 +42,8 @@ _FOR_HOSTS = {
 _BACKPORTS = frozenset({*map(normalised, sys.stdlib_module_names), "enum34", "functools32", "futures"}) - {
     *("datetime", "crypt", "cgi", "imghdr", "parser", "chunk", "compression"),
 }
-"""Python never imports such a package, as its own module comes first. The exceptions have other modules, or stand for
-one that some versions of Python lack."""
+"""Packages named like a standard module, which Python would never import. The excluded names provide other modules, or
+replace a module that some Python versions lack."""
 
 
 def pack_native_app(place: AppPlace, app: AppCode, versions: VersionOptions, note: Callable[[str], None]) -> PythonApp:
@@ -66,7 +66,7 @@ def pack_native_app(place: AppPlace, app: AppCode, versions: VersionOptions, not
 
 
 def _advise_on_python(python: PythonChoice) -> str:
-    """Return the part of the fix for a failed start that names the app's Python and the way to another."""
+    """Return advice for a failed start: which Python version the app got, and how to choose another."""
     doubt = f"if the app or its packages do not fit Python {python.minor}"
     if python.is_required and python.warnings:
         fixes = "update what is too old, or pass --as-of commit if an unpinned package is too new"

@@ -1,4 +1,4 @@
-"""Makes a release from what the user names: a Python app, a WASI program or its source, or a folder of files."""
+"""Builds a release from a Python app, a WASI program or its source, or a directory of static files."""
 
 from __future__ import annotations
 
@@ -77,13 +77,13 @@ MODULE_NAME = "app.wasm"
 MEMORY_BYTES = {"python": 128 * MIB, "wasi": 64 * MIB, "site": 0}
 FUEL, STATE_BYTES = 5 * 10**9, 64 * MIB
 NATIVE_MEMORY_BYTES, NATIVE_STATE_BYTES = 512 * MIB, 512 * MIB
-"""The memory holds the libraries and a decoded photo, and the state some dozens of the largest uploads."""
+"""Enough memory for the libraries and a decoded photo, and enough state for dozens of maximum-size uploads."""
 RELEASE_BYTES_MAX = 256 * MIB
 LABEL_CHARACTERS_MAX = 64
 MIGRATION_CHARACTERS_MAX = 256
 _MIGRATION = re.compile(r"[\w-]+(\.[\w-]+)*(?<!\.py):\w.*|([^\0:]*/)?[\w-]+\.py")
 ASSETS = ("static", "templates")
-"""Folders beside a source that travel with it."""
+"""Directories next to a source file that are uploaded with it."""
 _UNASKED = re.compile(
     r"(?i)(.*\.((db|sqlite3?)(-\w+)?|pem|key|ppk|p12|pfx|jks|kdbx|env|tfstate)|id_(rsa|dsa|ecdsa|ed25519))"
     r"(~|\.(bak|backup|old|orig))?"
@@ -96,12 +96,12 @@ _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def _silent(line: str) -> None:
-    """Unlike a lambda, it can be pickled."""
+    """Discard a note. Unlike a lambda, this function can be pickled."""
 
 
 class PackOptions(NamedTuple):
-    """A limit of 0 means the default. `environment` has entries NAME=value. `files` are further files and folders;
-    they travel even if they are hidden, keys or databases. `note` gets a line about what was left out.
+    """The options of `packed`. A limit of 0 means the default. `environment` has entries NAME=value. `files` are extra
+    files and directories, uploaded even if they are hidden, keys or databases. `note` receives lines about omissions.
     `run_ms`, the time limit of a request, and `versions` are only for edition 3, and `fuel` is only for the others.
     `upload_bytes` limits the body of a request and the reply to a read; its default is 16 MiB."""
 
@@ -119,7 +119,7 @@ class PackOptions(NamedTuple):
 
 
 class PackedRelease(NamedTuple):
-    """`pieces` has the release too. `needs` are the capabilities that the offers of the members must have."""
+    """A release with all its chunks, itself included. `needs` are the capabilities that members must offer."""
 
     release: Release
     pieces: HeldPieces
@@ -127,8 +127,9 @@ class PackedRelease(NamedTuple):
 
 
 class NativeChoice(NamedTuple):
-    """Edition 3 was chosen for the `reason`, and not by the user. `pack` takes other options and another edition.
-    The choice `is_optional` if edition 2 has the project's Python, its versions, and all that the app imports."""
+    """An automatic choice of edition 3, made for `reason`. `pack` repacks the app with other options and edition.
+    `is_optional` is set if edition 2 has the project's Python, its package versions, and all that the app imports.
+    """
 
     reason: str
     options: PackOptions
@@ -137,9 +138,9 @@ class NativeChoice(NamedTuple):
 
 
 class RepackableRelease(PackedRelease):
-    """What `packed` gives. Programs call that before they know the network, so `serve` may `repack` for its edition.
-    A release that `is_project` was packed from a Python project on this machine. If `is_edition_open`, the caller named
-    no edition. These are attributes and no fields, because programs unpack the tuple into three names."""
+    """The result of `packed`. That is called before the network is known, so `serve` may `repack` for another edition.
+    `is_project` marks a local Python project, and `is_edition_open` that the caller specified no edition. These are
+    attributes rather than fields, because callers unpack the tuple into three names."""
 
     repack: Callable[..., PackedRelease] | None = None
     choice: NativeChoice | None = None
@@ -149,7 +150,7 @@ class RepackableRelease(PackedRelease):
     omitted_dotenv: str = ""
     """The path of a `.env` file of the project that is not uploaded."""
     python_advice: str = ""
-    """In edition 3, what a failed start says about the app's Python and its packages."""
+    """For edition 3, the advice about the app's Python and packages that is shown if it fails to start."""
     native_fault: tuple[str, str] | None = None
     """The cause and the fix, if the app is in edition 2 only because edition 3 has failed."""
 
@@ -164,7 +165,7 @@ class RepackableRelease(PackedRelease):
 
 
 def in_edition(app: PackedRelease, edition: int) -> PackedRelease:
-    """Raises a UserError."""
+    """Return the app packed for `edition`, repacking it if necessary. Raises a UserError."""
     if app.release.app_edition == edition:
         return app
     if (repack := getattr(app, "repack", None)) is None:
@@ -180,10 +181,9 @@ def in_edition(app: PackedRelease, edition: int) -> PackedRelease:
 def pack_in_webassembly(
     choice: NativeChoice, fault: QuorateError, note: Callable[[str], None], *, hides_traceback: bool = False
 ) -> PackedRelease:
-    """Pack an app for edition 2, because `fault` keeps it from edition 3. Raises that error if this fails too.
-
-    This only keeps the commands of release 0.3.0 working. With an option that it lacked, the owner has to decide.
-    The same holds if edition 2 would change the app, because no trial shows whether its writes still work."""
+    """Pack an app for edition 2 after edition 3 has failed with `fault`. Re-raise that error if this fails too. The
+    fallback only keeps commands of release 0.3.0 working. With a newer option, or if edition 2 would change the app (no
+    trial run shows whether its writes still work), the error is raised so that the owner decides."""
     told: list[str] = []
     try:
         app = choice.pack(choice.options._replace(note=told.append), edition=EDITION)
@@ -201,7 +201,7 @@ def pack_in_webassembly(
 
 
 class _Found(NamedTuple):
-    """A further file may take the place of a `spare` one."""
+    """The files of a program. The user's extra files may replace those listed in `spare`."""
 
     kind: Literal["python", "wasi", "site"]
     entry: str
@@ -324,7 +324,7 @@ def _require_options(options: PackOptions, edition: int) -> None:
 
 
 def _assemble(found: _Found, options: PackOptions, public: Sequence[str], left_out: list[str]) -> RepackableRelease:
-    """Add the further files, and make the release."""
+    """Add the user's extra files, and build the release."""
     kind, entry, files = found[:3]
     secrets = sorted(name for name in files if has_secret_name(name) and not name.startswith(PACKAGES))
     if secrets and kind != "site":  # an app may need them, so they are not left out
@@ -342,7 +342,7 @@ def _assemble(found: _Found, options: PackOptions, public: Sequence[str], left_o
         more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
         options.note(f"not uploading hidden files, keys or databases: {', '.join(left_out[:3])}{more}")
     _require_room(len(files), sum(map(len, files.values())))
-    # An app runs no starter, so it names the oldest edition, which providers of all releases offer.
+    # An app does not use the runtime's script starter, so it names the oldest edition, which all providers offer.
     pieces, known = HeldPieces(), runtime_named(RUNTIME).editions[-1] if kind == "python" else None
     default_state_bytes = STATE_BYTES + STATE_PER_BYTE * count_extra_bytes(options.upload_bytes)
     release = Release(
@@ -375,7 +375,8 @@ def _assemble(found: _Found, options: PackOptions, public: Sequence[str], left_o
 
 def _make_native(release: Release, options: PackOptions) -> tuple[Release, tuple[str, ...]]:
     """Return the release with the runtime and the limits of edition 3, and what its members must offer."""
-    from quorate.execute.native.editions import SECOND_EDITION  # it reads the sources of the pins
+    # this import reads the source files of the determinism shims
+    from quorate.execute.native.editions import SECOND_EDITION
 
     native = replace(
         release,
@@ -390,7 +391,7 @@ def _make_native(release: Release, options: PackOptions) -> tuple[Release, tuple
 
 
 def _app_at(path: str | os.PathLike[str], public: Sequence[str], note: Callable[[str], None]) -> AppPlace | None:
-    """A folder with a first page and Python files can be meant in two ways, so the choice is told."""
+    """Return the Python app at `path`, if any. If the directory could also be a static site, report the choice."""
     if shows_its_python(Path(path), public):
         note(
             "serving the directory as a static site, because --public exposes its Python files; to run one, pass that "
@@ -436,7 +437,7 @@ def _check(release: Release, options: PackOptions) -> None:
 
 
 def _python(place: AppPlace, own: AppCode, options: PackOptions, left_out: list[str], edition: int | None) -> _Found:
-    """Raises NeedsNative, if no edition is given."""
+    """Collect the files of a Python app. Raises NeedsNative only if `edition` is None."""
     from quorate.products.services.client.python_apps import code_of, python_app  # slow to import
 
     root, note, migrate = place.root, options.note, own.migrate
@@ -498,7 +499,7 @@ def _found(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Fou
 
 
 def _built(path: Path, note: Callable[[str], None]) -> bytes:
-    """Building and starting take long, so the usual fault of a Go server is named before."""
+    """Compile the program. That is slow, so first warn if a Go server tries to open a socket."""
     named = [path] if path.suffix.lower() == ".go" else []
     sources = sorted(path.glob("*.go")) if path.is_dir() else named
     text = b"".join(content_of(one, "program", RELEASE_BYTES_MAX) for one in sources)
@@ -529,7 +530,7 @@ def _further(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str
 
 
 def _files(root: Path, names: Iterable[str], left_out: list[str]) -> dict[str, bytes]:
-    """The files under those of the `names` that exist, without what the user would not want to give away."""
+    """Read the files under the existing `names`. Add hidden files, keys and databases to `left_out` instead."""
     files, size = dict[str, bytes](), 0
     for path in _walked(root, [name for name in sorted(names) if os.path.lexists(root / name)], (root,), left_out):
         _require_room(len(files), size := size + (root / path).stat().st_size)
@@ -643,7 +644,7 @@ def _parse_modules(sources: Mapping[str, bytes]) -> Iterator[tuple[str, ast.Modu
 
 
 def _name_command(function: _Function) -> str:
-    """Return the name under which a function is a command of click, or an empty text."""
+    """Return the name of the click command that the function defines, or ""."""
     for call in function.decorator_list:
         if isinstance(call, ast.Call) and ast.unparse(call.func).endswith(".command"):
             given = (*call.args, *(one.value for one in call.keywords if one.arg == "name"))
