@@ -44,18 +44,18 @@ def halt_on_ledger(record: ServiceRecord, now_ms: int) -> StandingCode | None:
 async def standing_at(members: ServiceMembers, now_ms: int) -> ServiceStanding:
     """Query the members, and return the status that is reported by as many as must sign a response."""
     record = members.record
-    said = Counter[StandingCode]()
-    faults = list[QuorateError]()
+    votes = Counter[StandingCode]()
+    errors = list[QuorateError]()
     with contextlib.suppress(TimeoutError):
         async with members.at_once(lambda seat: members.ask(seat, AskHead(), HeadShown)) as tasks:
             async with asyncio.timeout(STANDING_S):
-                async for shown in outcomes(tasks, faults):
+                async for shown in outcomes(tasks, errors):
                     head = shown.head
                     state = (find_halt_reason(record, head, now_ms) or "running") if head.release else "no_program"
-                    said[state] += 1
-                    if said[state] >= record.needed:
+                    votes[state] += 1
+                    if votes[state] >= record.needed:
                         return ServiceStanding(record, state)
-    is_refused = any(isinstance(fault, UserError) for fault in faults)  # our own node rejected the call
-    if is_refused or said.total() >= record.needed:
+    is_refused = any(isinstance(error, UserError) for error in errors)  # our own node rejected the call
+    if is_refused or votes.total() >= record.needed:
         return ServiceStanding(record, "unknown")
-    return ServiceStanding(record, "too_few_members", said.total())
+    return ServiceStanding(record, "too_few_members", votes.total())

@@ -92,9 +92,9 @@ class HostingWish:
                 fix=f"pass --members 4; {fix}",
             )
         if self.copies and not 0 <= self.copies[0] <= self.copies[1] <= COPIES_MAX:
-            said = f"{self.copies[0]}..{self.copies[1]} is not a valid range of read replicas"
+            message = f"{self.copies[0]}..{self.copies[1]} is not a valid range of read replicas"
             raise InvalidField(
-                said,
+                message,
                 field="copies",
                 limit=f"0 to {COPIES_MAX}, the minimum first",
                 fix="pass a range such as --copies 0..8",
@@ -130,8 +130,8 @@ class HostingWish:
         nodes = [one for one in members if one.state != "removed" and one.role in ("requester", "provider")]
         ids = {word: one.id for one in nodes for word in (one.name, one.id)}
         if unknown := [word for word in self.gateways or () if word not in ids]:
-            said = f"{unknown[0][:70]!a} is not a node of this network"
-            raise InvalidField(said, field="gateway", fix="run quorate network members to list the nodes")
+            message = f"{unknown[0][:70]!a} is not a node of this network"
+            raise InvalidField(message, field="gateway", fix="run quorate network members to list the nodes")
         return replace(self, gateways=self.gateways and tuple(sorted({ids[word] for word in self.gateways})))
 
     def _gateways(self, before: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
@@ -157,8 +157,10 @@ class HostingWish:
                 fix=anew,
             )
         if more := sorted(set(needs) - set(record.needs)):
-            said = f"this version needs {more[0]}, which was not required when the members of {record.name} were chosen"
-            raise ContradictoryOptions(said, field="target", fix=anew)
+            message = (
+                f"this version needs {more[0]}, which was not required when the members of {record.name} were chosen"
+            )
+            raise ContradictoryOptions(message, field="target", fix=anew)
 
     def change_of(self, record: ServiceRecord, *, is_new: bool) -> tuple[ServiceTerms, int]:
         """Return the new terms of a service, and the amount to pay in, in micro-credits.

@@ -80,8 +80,8 @@ class HereService:
         """Deploy the release, and return whether it is new. Raises BadScript if it fails its trial run."""
         store = self._store
         if release.is_native and (missing := await prepare_machine(progress)):
-            said = f"edition 3 needs the native runtime, but {missing.message}"
-            raise CannotRunHere(said, field="target", fix=missing.advice)
+            message = f"edition 3 needs the native runtime, but {missing.message}"
+            raise CannotRunHere(message, field="target", fix=missing.advice)
         if lack := release.kind != "site" and self._program.runner.lacks(release):
             raise CannotRunHere(lack, field="target")
         async with self._turn:
@@ -102,7 +102,7 @@ class HereService:
                 await self._explain_failure(read_release(store, digest), progress)
             rollout.require_passed(shown, force=force, warn=progress)
             request = order_request(ReleaseOrder(store.head.service, store.head.version + 1, digest))
-            outcome = await self._applied(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
+            outcome = await self._apply(ServiceMessage(secrets.token_bytes(DIGEST_BYTES), "owner", request, b""))
         rollout.require_taken(outcome.reply)
         rollout.show_log(outcome.log, progress)
         self._has_warned = False
@@ -121,7 +121,7 @@ class HereService:
                 self._moved.clear()
                 due_ms = tick_due_ms(self._store.head, self._program.release(self._store.head))
                 if due_ms is not None and due_ms <= now_ms():
-                    await self._applied(tick_after(value_digest(self._store.head)))
+                    await self._apply(tick_after(value_digest(self._store.head)))
                     continue
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._moved.wait(), None if due_ms is None else (due_ms - now_ms()) / 1000)
@@ -165,14 +165,14 @@ class HereService:
 
     async def _answer_once(self, message: ServiceMessage) -> Served:
         if (known := self._store.answer_to(message_id(message))) is None:
-            outcome = await self._applied(message)
+            outcome = await self._apply(message)
             known = outcome.answered.number, outcome.reply
         return Served(known[1], self._store.head.service, known[0])
 
     async def listen(self, name: str, stream: str, after: int | None) -> Served:
         return self._events.follow(stream, after) if name == self._name else self._elsewhere
 
-    async def _applied(self, message: ServiceMessage) -> MessageOutcome:
+    async def _apply(self, message: ServiceMessage) -> MessageOutcome:
         head = self._store.head
         slot = MessageSlot(
             head.service, head.count, value_digest(head), Millis(max(now_ms(), head.time_ms)), (message,)

@@ -90,11 +90,11 @@ async def find_start_fault(runner: AppRunner, release: Release, state: AppState,
 def explain_start_fault(release: Release, why: str, log: bytes, note: Callable[[str], None]) -> BadScript:
     """Show the log of a failed start, and return the error with the fix."""
     rollout.show_log(log.removesuffix(f"quorate: {why}\n".encode()), note)
-    said = printable(NO_START + why)
-    fault: BadScript = rollout.BrokenApp(said, field="target", fix=rollout.MEND)
+    message = printable(NO_START + why)
+    error: BadScript = rollout.BrokenApp(message, field="target", fix=rollout.MEND)
     if needs_database_server(f"{log.decode(errors='replace')}\n{why}"):
-        fault = BadScript(said, field="target", fix=f"a service cannot reach a database server, so {TO_SQLITE}")
+        error = BadScript(message, field="target", fix=f"a service cannot reach a database server, so {TO_SQLITE}")
     elif not release.is_native and _FOR_NATIVE.search(why):
-        fault = NeedsRealLibraries(said, field="target", fix=TRY_NATIVE)
-    fault.__cause__ = LogShown()
-    return fault
+        error = NeedsRealLibraries(message, field="target", fix=TRY_NATIVE)
+    error.__cause__ = LogShown()
+    return error

@@ -54,9 +54,9 @@ class HereStore:
     def _guarded(self) -> Iterator[None]:
         try:
             yield
-        except (OSError, sqlite3.Error) as fault:
+        except (OSError, sqlite3.Error) as error:
             fix = "stop the other quorate serve --here with this name, or delete the file to start over"
-            raise WorldError(f"{self._path}: {fault}", field="name", fix=fix) from None
+            raise WorldError(f"{self._path}: {error}", field="name", fix=fix) from None
 
     def get(self, digest: Digest) -> bytes | None:
         row = self._db.execute("select piece from pieces where digest = ?", (digest,)).fetchone()

@@ -129,13 +129,13 @@ class ServiceMembers:
 
     async def in_turn(self, work: Callable[[ServiceSeat], Awaitable[T]], first: Iterable[MemberWord] = ()) -> T:
         """Try `work` on each voting replica until it succeeds, beginning with the signers in `first`."""
-        present, faults = {word.signed.signer for word in first}, list[QuorateError]()
+        present, errors = {word.signed.signer for word in first}, list[QuorateError]()
         for seat in sorted(self.record.seats, key=lambda seat: seat.member not in present):
             try:
                 return await work(seat)
-            except QuorateError as fault:
-                faults.append(fault)
-        raise faults[0]
+            except QuorateError as error:
+                errors.append(error)
+        raise errors[0]
 
     async def missing(self) -> list[ServiceSeat]:
         """Return the voting replicas that do not respond, or an empty list if enough of them respond."""
@@ -146,13 +146,13 @@ class ServiceMembers:
             await self.ask(seat, AskHead(), HeadShown)
             return seat
 
-        faults = list[QuorateError]()
+        errors = list[QuorateError]()
         async with self.at_once(answered) as tasks:
-            async for seat in outcomes(tasks, faults):
+            async for seat in outcomes(tasks, errors):
                 left.remove(seat)
                 if len(left) <= self.record.liars_max:
                     return []
-        if refusal := next((fault for fault in faults if isinstance(fault, UserError)), None):
+        if refusal := next((error for error in errors if isinstance(error, UserError)), None):
             raise refusal  # our own node rejected the call, and would do so for any other member
         return left
 
@@ -160,15 +160,15 @@ class ServiceMembers:
         """Return a number of messages that at least one honest member has reached."""
         record = self.record
         counts = list[int]()
-        faults = list[QuorateError]()
+        errors = list[QuorateError]()
         async with self.at_once(lambda seat: self.ask(seat, AskHead(), HeadShown)) as tasks:
-            async for shown in outcomes(tasks, faults):
+            async for shown in outcomes(tasks, errors):
                 counts.append(shown.head.count)
                 # A malicious and a lagging member must not make the service look new: `serve` may delete a new one.
                 if len(counts) >= record.needed and all(counts) == any(counts):
                     break
         if len(counts) <= record.liars_max:
-            raise self.too_few("answer", len(counts), record.liars_max + 1, faults)
+            raise self.too_few("answer", len(counts), record.liars_max + 1, errors)
         return sorted(counts, reverse=True)[record.liars_max]
 
     async def head(self) -> ServiceHead:
@@ -178,17 +178,17 @@ class ServiceMembers:
 
     async def confirmed(self, number: int, enough: int = 0) -> ConfirmedAnswer:
         """Return the outcome of message `number` once `enough` members sign it; by default, at least one honest one."""
-        enough, faults = enough or self.record.liars_max + 1, list[QuorateError]()
+        enough, errors = enough or self.record.liars_max + 1, list[QuorateError]()
         words: dict[tuple[MessageAnswered, ServiceHead], list[MemberWord]] = {}
-        async with self.at_once(partial(self._attested, number)) as tasks:
-            async for answered, head, (word,) in outcomes(tasks, faults):
+        async with self.at_once(partial(self._fetch_attestation, number)) as tasks:
+            async for answered, head, (word,) in outcomes(tasks, errors):
                 alike = words.setdefault((answered, head), [])
                 alike.append(word)
                 if len(alike) >= enough:
                     return ConfirmedAnswer(answered, head, tuple(sorted(alike, key=lambda one: one.signed.signer)))
-        raise self.too_few(f"confirmed message {number}", max(map(len, words.values()), default=0), enough, faults)
+        raise self.too_few(f"confirmed message {number}", max(map(len, words.values()), default=0), enough, errors)
 
-    async def _attested(self, number: int, seat: ServiceSeat) -> ConfirmedAnswer:
+    async def _fetch_attestation(self, number: int, seat: ServiceSeat) -> ConfirmedAnswer:
         given = await self.insist(seat, AskAttested(number), AnswerAttested)
         word, genesis, service = given.answered, self._tools.genesis, self.record.service
         answered = verify_member_statement(word, MessageAnswered, genesis)
@@ -203,14 +203,14 @@ class ServiceMembers:
 
     def too_few(self, deed: str, count: int, enough: int, faults: list[QuorateError]) -> NotServing:
         why = f": {faults[0].message}" if faults else ""
-        said = f"only {count} of the {len(self.record.seats)} members of {self.record.name} {deed}{why}"
+        message = f"only {count} of the {len(self.record.seats)} members of {self.record.name} {deed}{why}"
         fix = "check the members with quorate network members, then try again"
-        if any(isinstance(fault, NoNetwork) for fault in faults):
+        if any(isinstance(error, NoNetwork) for error in faults):
             remove = f"quorate service stop {self.record.name} --remove"
             fix = (
                 f"try again when quorate network members shows them; or delete the service and its state with {remove}"
             )
-        return NotServing(said, field="members", limit=f"at least {enough}", fix=fix)
+        return NotServing(message, field="members", limit=f"at least {enough}", fix=fix)
 
     def history(self, seat: ServiceSeat, number: int) -> AsyncIterator[SlotEntry]:
         """Yield this member's history from message `number` on, without verifying it."""
@@ -269,7 +269,7 @@ async def outcomes(tasks: list[asyncio.Future[T]], faults: list[QuorateError]) -
         left.remove(done)
         try:
             result = done.result()
-        except QuorateError as fault:
-            faults.append(fault)
+        except QuorateError as error:
+            faults.append(error)
         else:
             yield result

@@ -84,11 +84,11 @@ MIGRATION_CHARACTERS_MAX = 256
 _MIGRATION = re.compile(r"[\w-]+(\.[\w-]+)*(?<!\.py):\w.*|([^\0:]*/)?[\w-]+\.py")
 ASSETS = ("static", "templates")
 """Directories next to a source file that are uploaded with it."""
-_UNASKED = re.compile(
+_PRIVATE_NAME = re.compile(
     r"(?i)(.*\.((db|sqlite3?)(-\w+)?|pem|key|ppk|p12|pfx|jks|kdbx|env|tfstate)|id_(rsa|dsa|ecdsa|ed25519))"
     r"(~|\.(bak|backup|old|orig))?"
 )
-_UNASKED_CONTENT = re.compile(rb"\A%b|%b" % (app_files.SQLITE, PRIVATE_KEY))
+_PRIVATE_CONTENT = re.compile(rb"\A%b|%b" % (app_files.SQLITE, PRIVATE_KEY))
 _TOOLS = ("__pycache__", "node_modules")
 
 _MAKES_TABLES = re.compile(r"(?i)create table|create_(all|tables?)\b|executescript")
@@ -179,24 +179,24 @@ def in_edition(app: PackedRelease, edition: int) -> PackedRelease:
 
 
 def pack_in_webassembly(
-    choice: NativeChoice, fault: QuorateError, note: Callable[[str], None], *, hides_traceback: bool = False
+    choice: NativeChoice, error: QuorateError, note: Callable[[str], None], *, hides_traceback: bool = False
 ) -> PackedRelease:
-    """Pack an app for edition 2 after edition 3 has failed with `fault`. Re-raise that error if this fails too. The
+    """Pack an app for edition 2 after edition 3 has failed with `error`. Re-raise that error if this fails too. The
     fallback only keeps commands of release 0.3.0 working. With a newer option, or if edition 2 would change the app (no
     trial run shows whether its writes still work), the error is raised so that the owner decides."""
-    told: list[str] = []
+    notes: list[str] = []
     try:
-        app = choice.pack(choice.options._replace(note=told.append), edition=EDITION)
+        app = choice.pack(choice.options._replace(note=notes.append), edition=EDITION)
     except UserError:
-        raise fault from None
+        raise error from None
     if hides_traceback or choice.options.upload_bytes or not choice.is_optional:
-        fault.fix = Fix.join("; or ", (fault.advice, f"pass --edition 2, although {choice.reason}"))
-        raise fault
-    note(f"edition 3 failed: {fault}")
+        error.fix = Fix.join("; or ", (error.advice, f"pass --edition 2, although {choice.reason}"))
+        raise error
+    note(f"edition 3 failed: {error}")
     note(f"warning: using edition 2 instead, although {choice.reason}; pass --edition 3 to prevent that")
-    for line in told:
+    for line in notes:
         note(line)
-    cast(RepackableRelease, app).native_fault = (": ".join(filter(None, (fault.field, fault.message))), fault.fix)
+    cast(RepackableRelease, app).native_fault = (": ".join(filter(None, (error.field, error.message))), error.fix)
     return app
 
 
@@ -254,7 +254,7 @@ def packed(
     quiet, left_out = options._replace(note=_silent), list[str]()
     if place is None:
         _require_options(options, 1)
-        app = _assemble(_found(Path(path), options.note, left_out), options, public, left_out)
+        app = _assemble(_collect_program(Path(path), options.note, left_out), options, public, left_out)
     else:
         app = _pack_python(place, options, public, edition, migrate, again)
     app.repack = partial(again, quiet)
@@ -281,7 +281,7 @@ def _pack_python(
 
     def pack(edition: int | None) -> RepackableRelease:
         left_out: list[str] = []
-        return _assemble(_python(place, code, options, left_out, edition), options, public, left_out)
+        return _assemble(_collect_python(place, code, options, left_out, edition), options, public, left_out)
 
     try:
         return pack(edition)
@@ -293,10 +293,10 @@ def _pack_python(
     options.note(f"choosing edition 3, the native runtime, because {choice.reason}")
     try:
         app = pack(NATIVE_EDITION)
-    except (UserError, WorldError) as fault:
+    except (UserError, WorldError) as error:
         if not choice.is_optional:
             raise
-        return cast(RepackableRelease, pack_in_webassembly(choice, fault, options.note))
+        return cast(RepackableRelease, pack_in_webassembly(choice, error, options.note))
     app.choice = choice
     return app
 
@@ -316,11 +316,11 @@ def _name_native_option(options: PackOptions) -> str:
 
 def _require_options(options: PackOptions, edition: int) -> None:
     if edition == NATIVE_EDITION and options.fuel:
-        said = "--fuel does not apply to edition 3, which limits the time of a request"
-        raise ContradictoryOptions(said, field="fuel", fix="pass --run-seconds instead")
+        message = "--fuel does not apply to edition 3, which limits the time of a request"
+        raise ContradictoryOptions(message, field="fuel", fix="pass --run-seconds instead")
     if edition != NATIVE_EDITION and (name := _name_native_option(options)):
-        said = f"--{name} applies only to a Python app of edition 3"
-        raise ContradictoryOptions(said, field=name, fix=f"omit --{name}, or {HOW_TO_GO_NATIVE}")
+        message = f"--{name} applies only to a Python app of edition 3"
+        raise ContradictoryOptions(message, field=name, fix=f"omit --{name}, or {HOW_TO_GO_NATIVE}")
 
 
 def _assemble(found: _Found, options: PackOptions, public: Sequence[str], left_out: list[str]) -> RepackableRelease:
@@ -332,7 +332,7 @@ def _assemble(found: _Found, options: PackOptions, public: Sequence[str], left_o
             f"these files are named like credentials, and the providers can read them: {some(secrets)}; move any "
             "secrets elsewhere"
         )
-    files |= _further(options.files, {name: files[name] for name in files.keys() - found.spare}, left_out)
+    files |= _read_extra_files(options.files, {name: files[name] for name in files.keys() - found.spare}, left_out)
     files = publishable(files, public, options.note, is_site=kind == "site")
     if kind == "site":
         files = with_base_path(files, options.note)
@@ -412,8 +412,8 @@ def _check(release: Release, options: PackOptions) -> None:
                 raise ContradictoryOptions(
                     "a static site runs no program, so this option does not apply", field=name, fix="omit the option"
                 )
-    elif fault := release_fault(release):
-        raise InvalidField(fault, field="release")
+    elif error := release_fault(release):
+        raise InvalidField(error, field="release")
     if release.every_ms and release.every_ms < TICK_MS_MIN:
         raise InvalidField(
             f"an interval of {release.every_ms} ms between ticks is too short (a tick is a scheduled call of the "
@@ -431,12 +431,14 @@ def _check(release: Release, options: PackOptions) -> None:
         )
     try:
         decode(encode(release), Release)
-    except (MalformedBytes, TooLarge) as fault:
+    except (MalformedBytes, TooLarge) as error:
         limit = "64 variables of 4 KiB each, and 32 KiB in total"
-        raise InvalidField(fault.message, field="release", limit=limit, fix="put long values into files") from None
+        raise InvalidField(error.message, field="release", limit=limit, fix="put long values into files") from None
 
 
-def _python(place: AppPlace, own: AppCode, options: PackOptions, left_out: list[str], edition: int | None) -> _Found:
+def _collect_python(
+    place: AppPlace, own: AppCode, options: PackOptions, left_out: list[str], edition: int | None
+) -> _Found:
     """Collect the files of a Python app. Raises NeedsNative only if `edition` is None."""
     from quorate.products.services.client.python_apps import code_of, python_app  # slow to import
 
@@ -449,11 +451,11 @@ def _python(place: AppPlace, own: AppCode, options: PackOptions, left_out: list[
         app = python_app(place, own, runtime_named(RUNTIME), note, edition)
     edition = edition or EDITION
     code, names = code_of(app.sources), {*ASSETS, *app_files.needed_names(app.sources)}
-    files = _files(root, names, left_out) | app.sources
+    files = _read_files(root, names, left_out) | app.sources
     spare: dict[str, bytes] = {}
     if edition > 1:
         others = app_files.other_names(root, [name for name in _names_in(root) if name not in names], code)
-        spare = app_files.spare_files(others, code, lambda name: _files(root, [name], left_out), note)
+        spare = app_files.spare_files(others, code, lambda name: _read_files(root, [name], left_out), note)
         if not migrate and place.settings is None:
             name_missing_migration(place, app.sources, code, note)
         app_files.name_local_data(files | spare, note)
@@ -466,7 +468,7 @@ def _python(place: AppPlace, own: AppCode, options: PackOptions, left_out: list[
     return _Found("python", app.entry, whole, replaceable, app.migrate, app.environment, edition, app.python_advice)
 
 
-def _found(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Found:
+def _collect_program(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Found:
     if not os.path.exists(path):
         raise UnreadableFile(
             f"{path}: No such file or directory", field="program", fix="pass an existing file or directory"
@@ -474,7 +476,7 @@ def _found(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Fou
     folder = path.resolve() if path.is_dir() else path.resolve().parent
     if path.is_dir() and not (path / "Cargo.toml").is_file() and not any(path.glob("*.go")):
         folder = site_folder(path, note).resolve()
-        if not (files := _files(folder, _names_in(folder), left_out)):
+        if not (files := _read_files(folder, _names_in(folder), left_out)):
             raise InvalidField(f"{path} contains no file to serve", field="program", fix="add an index.html to it")
         return _Found("site", "", files)
     if not path.is_dir() and path.suffix.lower() not in (".go", ".rs", ".wasm", ".wat"):
@@ -486,7 +488,7 @@ def _found(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Fou
             fix="to serve a static site, pass its directory",
         )
     is_source = path.is_dir() or path.suffix.lower() in (".go", ".rs")
-    module = _built(path, note) if is_source else module_of(path, "program")
+    module = _build(path, note) if is_source else module_of(path, "program")
     outline = outline_of(module, "program")
     if outline.engine != FIRST_ENGINE:
         raise MalformedModule(
@@ -495,10 +497,12 @@ def _found(path: Path, note: Callable[[str], None], left_out: list[str]) -> _Fou
             fix="build it with the features of WebAssembly 2.0",
         )
     check_program(outline, COMMAND)
-    return _Found("wasi", MODULE_NAME, _files(folder, ASSETS if is_source else (), left_out) | {MODULE_NAME: module})
+    return _Found(
+        "wasi", MODULE_NAME, _read_files(folder, ASSETS if is_source else (), left_out) | {MODULE_NAME: module}
+    )
 
 
-def _built(path: Path, note: Callable[[str], None]) -> bytes:
+def _build(path: Path, note: Callable[[str], None]) -> bytes:
     """Compile the program. That is slow, so first warn if a Go server tries to open a socket."""
     named = [path] if path.suffix.lower() == ".go" else []
     sources = sorted(path.glob("*.go")) if path.is_dir() else named
@@ -509,7 +513,7 @@ def _built(path: Path, note: Callable[[str], None]) -> bytes:
     return built(path)
 
 
-def _further(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str]) -> dict[str, bytes]:
+def _read_extra_files(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str]) -> dict[str, bytes]:
     folders = [one for one in named if os.path.isdir(os.fspath(one).rpartition("=")[2])]
     single, sieve = [one for one in named if one not in folders], Sieve(left_out=left_out)
     files = {file.path: file.content for file in gathered(single, folders, sieve)}
@@ -529,53 +533,53 @@ def _further(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str
     return files
 
 
-def _files(root: Path, names: Iterable[str], left_out: list[str]) -> dict[str, bytes]:
+def _read_files(root: Path, names: Iterable[str], left_out: list[str]) -> dict[str, bytes]:
     """Read the files under the existing `names`. Add hidden files, keys and databases to `left_out` instead."""
     files, size = dict[str, bytes](), 0
-    for path in _walked(root, [name for name in sorted(names) if os.path.lexists(root / name)], (root,), left_out):
+    for path in _walk(root, [name for name in sorted(names) if os.path.lexists(root / name)], (root,), left_out):
         _require_room(len(files), size := size + (root / path).stat().st_size)
-        if _UNASKED_CONTENT.search(content := content_of(root / path, "program", RELEASE_BYTES_MAX)):
+        if _PRIVATE_CONTENT.search(content := content_of(root / path, "program", RELEASE_BYTES_MAX)):
             left_out.append(path)
         else:
             files[path] = content
     return files
 
 
-def _walked(root: Path, paths: Iterable[str], above: tuple[Path, ...], left_out: list[str]) -> Iterator[str]:
+def _walk(root: Path, paths: Iterable[str], above: tuple[Path, ...], left_out: list[str]) -> Iterator[str]:
     for path in paths:
         real = Path(os.path.realpath(root / path))
         if real.name in _TOOLS or os.path.isfile(real / "pyvenv.cfg"):
             continue
-        leads_to_unasked = real.is_relative_to(root) and _is_unasked(str(real.relative_to(root)))
-        if _is_unasked(path) or leads_to_unasked or is_of_tool(real):
+        links_to_private = real.is_relative_to(root) and _is_private(str(real.relative_to(root)))
+        if _is_private(path) or links_to_private or is_of_tool(real):
             left_out.append(path)
         elif not real.is_relative_to(root) or real in above:
             why = "forms a loop" if real in above else "points outside the directory"
             raise InvalidField(
                 f"the link {root / path} {why}", field="program", fix="remove the link, or replace it with a copy"
             )
-        elif fault := path_fault(f"app/{path}"):
-            raise InvalidField(f"the name {path[:80]!r} {fault}", field="program", fix="rename the file")
+        elif error := path_fault(f"app/{path}"):
+            raise InvalidField(f"the name {path[:80]!r} {error}", field="program", fix="rename the file")
         elif real.is_dir():
-            yield from _walked(root, [f"{path}/{name}" for name in _names_in(real)], (*above, real), left_out)
+            yield from _walk(root, [f"{path}/{name}" for name in _names_in(real)], (*above, real), left_out)
         elif real.is_file():
             yield path
         else:
             raise InvalidField(f"{root / path} is not a regular file", field="program", fix="remove it")
 
 
-def _is_unasked(path: str) -> bool:
+def _is_private(path: str) -> bool:
     names = path.split("/")
     is_hidden = any(name.startswith(".") and name not in (".", ".well-known") for name in names)
-    return is_hidden or bool(_UNASKED.fullmatch(names[-1]))
+    return is_hidden or bool(_PRIVATE_NAME.fullmatch(names[-1]))
 
 
 def _names_in(folder: Path) -> list[str]:
     try:
         return sorted(os.listdir(folder))
-    except OSError as fault:
+    except OSError as error:
         raise UnreadableFile(
-            f"{folder}: {fault.strerror}", field="program", fix="check the permissions of the directory"
+            f"{folder}: {error.strerror}", field="program", fix="check the permissions of the directory"
         ) from None
 
 
