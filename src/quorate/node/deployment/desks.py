@@ -1,4 +1,4 @@
-"""Gives a machine a desk of its own, replaces its key or address, or leads a lost machine to the desk of another."""
+"""Sets up or changes this machine's admission endpoint ("desk"), or reconnects it through another governor's."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from quorate.node.listen_addresses import require_free
 
 
 def own_desk(home: Path) -> Invitation:
-    """Its address and hash, without a secret."""
+    """Return the address and certificate fingerprint of this machine's endpoint, as an invitation without a secret."""
     config = _node_config(home)
     if "authority" not in config.roles:
         raise InvalidField(
@@ -43,7 +43,7 @@ def own_desk(home: Path) -> Invitation:
 
 
 def check_desk(home: Path, address: str, listen: str) -> None:
-    """Finds what would fail later, while the node still runs."""
+    """Validate the new addresses of the admission endpoint, so that errors appear before the node is stopped."""
     config, hubs = _node_config(home), load_genesis(home).hubs
     if any(load_desks(one.folder) is None for one in _configs(home)):
         raise no_desks_yet()
@@ -63,7 +63,7 @@ def check_desk(home: Path, address: str, listen: str) -> None:
 
 
 def set_desk(home: Path, address: str, listen: str, *, new_key: bool) -> None:
-    """For a stopped home that has passed `check_desk`. After a crash, the same call finishes it."""
+    """Configure the endpoint of a stopped home that has passed `check_desk`. Repeating it after a crash is safe."""
     with alone(home), disk_errors(home):
         if new_key or "authority" not in _node_config(home).roles:
             _replace_key(home)
@@ -85,7 +85,7 @@ def _replace_key(home: Path) -> None:
 
 
 def desks_at(home: Path, desk: Invitation) -> DesksAnswer:
-    """The owner vouches for `desk`, as for an invitation. Its secret is not sent."""
+    """Fetch the governors and peer addresses from an endpoint that the owner trusts. No secret is sent."""
     _node_config(home)
     ask = partial(call_authority, desk.address, desk.fingerprint)
     told = asyncio.run(ask_for_desks(ask, value_digest(load_genesis(home)), identity_under(home), _now_ms()))
@@ -93,7 +93,7 @@ def desks_at(home: Path, desk: Invitation) -> DesksAnswer:
 
 
 def adopt_desks(home: Path, told: DesksAnswer) -> None:
-    """For a stopped home."""
+    """Save the result of `desks_at` in the configuration of each process. The deployment must be stopped."""
     with alone(home), disk_errors(home):
         for config in _configs(home):
             save_desks(config.folder, told.desks)

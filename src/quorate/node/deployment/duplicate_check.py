@@ -1,4 +1,4 @@
-"""Finds out whether the node of a backup still runs. Two copies cut each other off, and two validators vote twice."""
+"""Checks whether a backed-up node is still running. Two copies would disconnect each other, or vote twice."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from quorate.node.deployment.control import is_up
 
 LOOK_S = 0.5
 LOOKS_MAX = 40
-"""The links of a machine that has lost its power end only with their leases."""
+"""The number of polls. The connections of a machine that lost power stay open until their leases expire."""
 
 
 async def await_absence(ask: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
-    """Asks the admission endpoint whether somebody with these keys is on the mesh (docs/adr/networks.md). Raises
-    NetworkRunning if the node stays connected, and NoNetwork if the endpoint does not answer."""
+    """Poll an admission endpoint until it sees no node with this identity (docs/adr/networks.md). Raise NetworkRunning
+    if the node stays connected, and NoNetwork if the endpoint does not respond."""
     for _ in range(LOOKS_MAX):
         request = PresenceRequest(network=network, bundle=identity.bundle, now_ms=now())
         if not read_answer(await ask(signed_request(request, [identity])), PresenceAnswer).is_present:
@@ -41,8 +41,8 @@ async def await_absence(ask: AskAuthority, network: Digest, identity: Identity, 
 async def await_absence_at_all(
     asks: Mapping[str, AskAuthority], network: Digest, identity: Identity, *, is_promised: bool
 ) -> None:
-    """`asks` has each desk by its name. One must answer, and none may see the node: a single governor could make a
-    validator vote twice. The owner's promise overrules a minority, or a single one could prevent every restore."""
+    """Poll all admission endpoints. One must respond and none may see the node, or a lying governor could cause a
+    double vote. `is_promised` overrides a minority that sees it, so that one governor cannot block every restore."""
     waits = (
         await_absence(ask, network, identity, lambda: Millis(time.time_ns() // 1_000_000)) for ask in asks.values()
     )
@@ -60,7 +60,7 @@ async def await_absence_at_all(
             else ""
         )
         raise still_running(f"and is connected to {', '.join(seeing)}", other_fix)
-    if len(faults) == len(asks):  # also if each has another key by now
+    if len(faults) == len(asks):  # this includes the case that every endpoint has changed its key
         raise next(iter(faults.values()))
 
 
@@ -70,8 +70,8 @@ def still_running(where: str, other_fix: str = "") -> NetworkRunning:
 
 
 def require_stopped(folder: Path, *, is_promised: bool) -> None:
-    """`folder` has the unpacked backup. Raises NetworkRunning. If no governor can be asked, only the owner's promise
-    lets the restore go on."""
+    """Raise NetworkRunning if the node of the backup in `folder` is still running. If no governor is reachable, raise
+    NoNetwork unless the owner has confirmed that the node is gone (`is_promised`)."""
     config, identity = load_config(folder / "node" / "config.json"), identity_under(folder)
     if _runs_under(Path(config.home), identity):
         raise still_running(f"under {config.home}")
@@ -84,7 +84,7 @@ def require_stopped(folder: Path, *, is_promised: bool) -> None:
         with contextlib.suppress(NoNetwork):
             asyncio.run(call_authority(config.desk, fingerprint_of(own[1]), b""))
             raise still_running(f"at {config.desk}")
-        if desks == {own}:  # its successor needs the same address, so silence there is enough
+        if desks == {own}:  # the restored node needs the same address, so it is enough that nothing responds there
             return
     network = value_digest(load_genesis(folder))
     pinned = [(address, fingerprint_of(pem)) for address, pem in sorted(desks)]

@@ -1,5 +1,4 @@
-"""What a new deployment may use beside its own machine: a bucket and a Ray cluster (docs/adr/dependencies.md), and a
-TCP listener."""
+"""Optional features of a new deployment, such as a bucket, Ray (docs/adr/dependencies.md) or a TCP listener."""
 
 from __future__ import annotations
 
@@ -24,7 +23,7 @@ KEY_VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 
 @dataclass(frozen=True)
 class Extras:
-    """An empty address means that the deployment does without."""
+    """The optional settings. An empty `ray` or `bucket` disables that service. `door` is the API's TCP listener."""
 
     ray: str = ""
     bucket: str = ""
@@ -39,7 +38,7 @@ class Extras:
     hardware_enclave: str = ""
 
     def check(self, role: str) -> None:
-        """Tries each, before anything is made or an invitation is spent."""
+        """Validate the options and test each service, before anything is created or an invitation is used up."""
         check_listener(self.door)
         has_profile = any(map(profile_named, self.caps.profiles))
         if self.sim_enclave and (self.ray or has_profile or role != "provider"):
@@ -61,16 +60,16 @@ class Extras:
                 raise ContradictoryOptions("only a provider can run programs on Ray", field="ray", fix="omit --ray")
             require_cluster(*parse_endpoint(self.ray, "ray"))
         if self.bucket:
-            import asyncio  # `localnet up` does without it
+            import asyncio  # imported late, because `localnet up` does not need it
 
             from quorate.node.wiring import try_bucket
 
             asyncio.run(try_bucket(self.bucket, self.region, self.credentials))
 
     def added_to(self, config: NodeConfig) -> NodeConfig:
-        """Also saves the bucket's key."""
+        """Return `config` with these settings applied. Also save the bucket's key and any worker keys."""
         if self.bucket:
-            (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # of a join that was interrupted
+            (config.folder / BUCKET_KEY).unlink(missing_ok=True)  # left by an interrupted join
             write_secret(config.folder / BUCKET_KEY, self.credentials)
         (config,) = self.caps.given_to([replace(config, uptime_per_mille=self.uptime_per_mille)])
         config = replace(config, sim_enclave=self.sim_enclave, runs_jobs=self.runs_jobs, device_class=self.device_class)
@@ -86,13 +85,13 @@ NO_EXTRAS = Extras()
 
 def prepare_workers(config: NodeConfig) -> None:
     if config.runs_jobs:
-        from quorate.node.deployment.member_keys import worker_keys_in  # commands that start nothing do without it
+        from quorate.node.deployment.member_keys import worker_keys_in  # imported late, for a faster start
 
         worker_keys_in(config.folder)
 
 
 def _try_report(vendor: Path) -> None:
-    # Imported here, so that other commands start without the parser of certificates.
+    # Imported here, so that other commands do not load the certificate parser.
     from quorate.attestation.families import verify
     from quorate.attestation.policy import EvidencePolicy
     from quorate.enclave import tsm
@@ -118,7 +117,7 @@ def require_provider(uptime_per_mille: int | None, roles: Sequence[str]) -> None
 
 
 def check_listener(door: TcpListener | None) -> None:
-    """Raises what the node would raise when it opens this API."""
+    """Open and close the API's TCP listener, to raise any error that the node would get at startup."""
     if door and door.address:
         from quorate.node.deployment.tcp_listener import open_tcp_listener
 
@@ -126,7 +125,7 @@ def check_listener(door: TcpListener | None) -> None:
 
 
 def extras_of(bucket: str, ray: str = "", door: TcpListener | None = None) -> Extras:
-    """Takes the bucket's key out of the environment, so that the processes of the node do not inherit it."""
+    """Build the options. Remove the bucket's key from the environment, so that child processes do not inherit it."""
     if not bucket:
         return Extras(ray, door=door)
     key = [os.environ.pop(name, "") for name in KEY_VARIABLES]

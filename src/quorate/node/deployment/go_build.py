@@ -1,6 +1,6 @@
-"""Builds a Go program with a pinned Go from conda-forge, so that an operator installs no toolchain.
+"""Builds a Go program with a fixed Go release from conda-forge, so that an operator needs no toolchain.
 
-Go compares every module with its public checksum database, as it does for any `go install`.
+Go verifies every module against its public checksum database, as it does for any `go install`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ BUILD_TIMEOUT_S = 3600
 
 
 def can_build_here() -> bool:
-    """Return whether the pinned Go runs on this machine."""
+    """Return whether `GO_PACKAGE` runs on this machine."""
     return (platform.system(), platform.machine()) == ("Linux", "x86_64")
 
 
@@ -43,7 +43,7 @@ def build_go_program(package: str, target: Path) -> None:
         target.parent.mkdir(parents=True, exist_ok=True)
         if lack := lack_of_room(target.parent, BUILD_BYTES):
             raise DiskFull(f"{target.name} cannot be built: {lack}", fix="free some space, or set XDG_DATA_HOME")
-        # The build is beside its target, because /tmp is often small or forbids programs.
+        # Build next to the target, because /tmp is often small or mounted noexec.
         with tempfile.TemporaryDirectory(prefix=".build-", dir=target.parent) as name:
             scratch = Path(name)
             _run_install(_fetch_go(scratch), package, scratch)
@@ -54,7 +54,7 @@ def build_go_program(package: str, target: Path) -> None:
 
 
 def _fetch_go(scratch: Path) -> Path:
-    """Download the pinned Go into `scratch`, check its hash and unpack it. Return its root directory."""
+    """Download `GO_PACKAGE` into `scratch`, check its hash and unpack it. Return its root directory."""
     from rattler.package_streaming import extract
 
     archive = scratch / GO_PACKAGE.file_name  # rattler reads the format from the name
@@ -85,6 +85,5 @@ def _run_install(root: Path, package: str, scratch: Path) -> None:
 
 
 def _build_error(package: str, cause: str) -> WorldError:
-    """Return the error for a failed build of `package`."""
     fix = f"check the network and GOPROXY, and run the command again; or run go install {package}"
     return WorldError(f"the build of {package} failed: {cause}", fix=fix)

@@ -18,11 +18,10 @@ from quorate.node.listen_addresses import in_a_row, require_free
 
 
 def prepare_handover(home: Path, listen: str) -> None:
-    """Check CometBFT and its port, create the validator's keys, and save its settings. It may be repeated, and it is
-    not yet the operator's consent.
+    """Check CometBFT and its port, create the validator's keys, and save its settings. This is idempotent, and the
+    handover still needs `save_consent`. On a machine without the sequencer, do nothing.
 
-    `listen` is the address for CometBFT. If it is empty, that is the saved one, or else the second port after the
-    sequencer's, as in a network that is created with validators. Other machines need nothing.
+    `listen` is CometBFT's address. The default is the saved address, or else the sequencer's port plus two.
     """
     load_genesis(home)
     if is_local(str(home)):
@@ -53,7 +52,7 @@ def save_consent(home: Path) -> None:
 
 
 def withdraw_consent(home: Path) -> bool:
-    """Stop the sequencer under `home` from handing over, unless it already has. Return whether it had the consent."""
+    """Remove the consent, which prevents a handover that has not happened yet. Return whether it existed."""
     path = home / "sequencer" / HANDOVER_CONSENT
     if not path.exists():
         return False

@@ -1,7 +1,7 @@
-"""Makes the deployment of a machine that joins a network.
+"""Creates the deployment of a machine that joins a network.
 
-Two steps cannot be one: the ledger registers the newcomer, and the newcomer saves the answer. So the keys are saved
-first and the genesis last. A home with keys and no genesis is a join that the same command finishes.
+Registering on the ledger and saving the response cannot be atomic. So the keys are saved first and the genesis last. A
+home with keys but no genesis is an interrupted join, which repeating the command completes.
 """
 
 from __future__ import annotations
@@ -44,9 +44,8 @@ AGAIN = "join again with the same invitation,"
 
 
 class JoinSettings(NamedTuple):
-    """How a machine wants to join. Without a `name` it takes its host name and the beginning of its id. With `listen`
-    None it chooses an address itself, and with an empty one it only dials out. A provider that `buys` also takes the
-    jobs of its owner."""
+    """The options of a join. `name` defaults to the host name plus a prefix of the node id. If `listen` is None, an
+    address is chosen; if it is empty, the node only connects outwards. A provider with `buys` is also a requester."""
 
     role: MemberRole = "provider"
     name: str = ""
@@ -58,7 +57,7 @@ class JoinSettings(NamedTuple):
 
 
 def join(home: Path, invitation: Invitation, settings: JoinSettings) -> Welcome:
-    """Makes this machine a member, but does not start it. A refusal leaves nothing of this call behind."""
+    """Make this machine a member, without starting it. If the join is refused, remove the files of this call."""
     require_no_network(home)
     _check_machine(settings)
     settings.extras.caps.check(home, int(settings.role == "provider"))
@@ -70,11 +69,11 @@ def join(home: Path, invitation: Invitation, settings: JoinSettings) -> Welcome:
         try:
             welcome = asyncio.run(newcomer.join(invitation, _with_keys(home, settings)))
         except (UserError, ClockSkew) as refusal:
-            # The keys of an earlier try may be registered.
+            # Keep the keys of an earlier attempt, because they may already be registered.
             if is_first_try and not isinstance(refusal, AlreadyJoined):
                 remove_deployment(home)
             elif not is_first_try and not had_user:
-                # With this folder, commands would take a provider for a requester.
+                # With this directory, commands would mistake a provider for a requester.
                 shutil.rmtree(home / "client", ignore_errors=True)
             raise
         with disk_errors(home):
@@ -90,8 +89,8 @@ def join(home: Path, invitation: Invitation, settings: JoinSettings) -> Welcome:
 
 
 def require_same_membership(home: Path, invitation: Invitation | None, settings: JoinSettings) -> None:
-    """Raise AlreadyJoined unless the member under `home` is what this join would have created: it has these roles, and
-    belongs to the network of the `invitation`, which is not used. Without an invitation, any member will do."""
+    """Raise AlreadyJoined unless the member under `home` has the requested roles and belongs to the network of
+    `invitation`. The invitation is not used up. Without an invitation, any member is accepted."""
     network = value_digest(load_genesis(home))
     require_not_running_elsewhere(home)
     if invitation is None:
@@ -109,7 +108,7 @@ def require_same_membership(home: Path, invitation: Invitation | None, settings:
 
 
 def _check_machine(settings: JoinSettings) -> None:
-    """Finds what would fail later, before the invitation is spent."""
+    """Raise if this machine cannot support the settings. This runs before the invitation is used up."""
     if settings.hub and not settings.listen:
         raise ContradictoryOptions(
             "a hub needs a fixed address, because other nodes connect to the network through it",
@@ -129,7 +128,7 @@ def _check_machine(settings: JoinSettings) -> None:
 
 
 def _check_terms(settings: JoinSettings, terms: DeskTerms) -> None:
-    """Refuses settings that do not suit this network, before the invitation is spent."""
+    """Raise if the settings conflict with the network's terms. This runs before the invitation is used up."""
     if settings.hub and not terms.hubs:
         raise ContradictoryOptions(
             "this network has no hubs (nodes that relay traffic for others), so a machine cannot join as one",
@@ -139,7 +138,7 @@ def _check_terms(settings: JoinSettings, terms: DeskTerms) -> None:
     if terms.hubs and settings.listen and not settings.hub and settings.role != "validator":
         fix = f"{AGAIN} with --hub or without --listen"
         raise ContradictoryOptions("only hubs accept incoming connections in this network", field="listen", fix=fix)
-    if settings.role == "validator" and terms.vote_key_bytes:  # under a sequencer, the founder refuses the role
+    if settings.role == "validator" and terms.vote_key_bytes:  # zero with a sequencer: the role is refused later
         require_same_kind(terms.vote_key_bytes, settings.consensus_key, AGAIN)
 
 
@@ -165,7 +164,7 @@ def _config(home: Path, invitation: Invitation, settings: JoinSettings, welcome:
 
 
 def _validator_config(home: Path, invitation: Invitation, settings: JoinSettings, welcome: Welcome) -> NodeConfig:
-    """Also makes its keys. In a network with hubs, a validator with a fixed address is one."""
+    """Create a validator's keys and return its configuration. If the network has hubs, `--listen` makes it a hub."""
     genesis = read_genesis(welcome.genesis)
     make_seat_keys(home / "node", settings.consensus_key, founds=False)
     config = _config(home, invitation, settings._replace(hub=genesis.hubs and bool(settings.listen)), welcome)

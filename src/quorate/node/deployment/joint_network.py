@@ -1,4 +1,4 @@
-"""Founds a network of several organisations. Each makes a card, and computes the same genesis from all cards."""
+"""Founds a network of several organisations. Each shares a *card* of public keys; all cards determine the genesis."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ AGAIN = "to start over with a new card, run quorate node stop --purge"
 PROCESSES = ["validator", "node"]
 RULES = new_network.Founding(validators=True, draw_blocks=1)
 PROVIDER_MARK = b"quorate card of a provider\n"
-"""It precedes the card in the file of a founder that is also a provider. Other files are as release 0.3.0 wrote them.
-That release rejects a marked file, and so cannot found a network without the provider by mistake."""
+"""The prefix of the card file of a founder that is also a provider. Unmarked files have the format of release 0.3.0.
+That release rejects a marked file, so it cannot found the network without the provider by mistake."""
 
 
 class CardFile(NamedTuple):
@@ -54,17 +54,14 @@ class CardFile(NamedTuple):
     is_provider: bool
 
     def to_bytes(self) -> bytes:
-        """Return the bytes of the file."""
         return (PROVIDER_MARK if self.is_provider else b"") + encode(self.card)
 
 
 def make_card(
     home: Path, operator: str, listen: str, public_host: str = "", *, is_provider: bool = False
 ) -> FoundingCard:
-    """Create the keys and settings of this organisation, and return its card. A second call gives the same card.
-
-    With `is_provider`, its node also runs the jobs of others.
-    """
+    """Create this organisation's keys and settings, and return its card. A second call returns the same card. With
+    `is_provider`, its node also runs the jobs of others."""
     if (home / CARD).exists() and (home / "network.cbor").exists() and not any(home.glob("*/store.db")):
         fix = f"run quorate node start; or {AGAIN}"
         raise AlreadyJoined(f"{home} has already founded a network with its card", field="QUORATE_HOME", fix=fix)
@@ -133,10 +130,8 @@ def read_card_file(path: Path) -> CardFile:
 def found_together(
     home: Path, cards: Sequence[FoundingCard], threshold: int | None = None, providers: Collection[str] = ()
 ) -> Genesis:
-    """Write and return the network's genesis, without a start. Until the first start, another call replaces it.
-
-    `providers` names the founders whose nodes also run jobs.
-    """
+    """Write and return the network's genesis, without starting the node. Until the first start, another call replaces
+    the genesis. `providers` names the founders whose nodes also run jobs."""
     given = [CardFile(card, card.operator in providers) for card in cards]
     with alone(home), disk_errors(home):
         if any(home.glob("*/store.db")) or not (home / CARD).exists():
@@ -163,7 +158,7 @@ def found_together(
 
 
 def joint_genesis(cards: Sequence[FoundingCard], threshold: int | None, providers: Collection[str] = ()) -> Genesis:
-    """The seed covers every byte of the cards, so equal ids also mean equal addresses and certificates."""
+    """Build the genesis. Its seed hashes the cards, so equal network ids imply equal addresses and certificates."""
     if not 2 <= len(cards) <= GOVERNORS_MAX:
         raise InvalidField(
             f"a network cannot be founded with {len(cards)} card(s)",
@@ -203,7 +198,7 @@ def joint_genesis(cards: Sequence[FoundingCard], threshold: int | None, provider
         joining=replace(rules.joining, governors=governors, approvals=approvals),
         seed=digest("founding cards", *map(value_digest, cards)),
     )
-    genesis_state(genesis)  # what the ledger would refuse at its start
+    genesis_state(genesis)  # raises if the ledger would reject this genesis at startup
     return genesis
 
 

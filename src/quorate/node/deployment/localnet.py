@@ -25,7 +25,7 @@ NODES = 4
 
 
 class LocalNet(NamedTuple):
-    """A running network: its id, its processes, the path of the requester's API, and whether it was up before."""
+    """A running network: its id, its processes, the requester's API socket (`door`), and whether it was already up."""
 
     network: Digest
     processes: tuple[Process, ...]
@@ -41,9 +41,8 @@ def up(
     founding: Founding = FOUNDING,
     switches: Switches = AS_BEFORE,
 ) -> LocalNet:
-    """Starts the network under `home`, and creates its keys and genesis if there are none. Returns when the ledger has
-    the offer of every provider. Does nothing to a running network; `nodes` must then be None or the number of its
-    providers."""
+    """Start the network under `home`, creating its keys and genesis if needed, and return once every provider has an
+    offer. A running network is left unchanged; `nodes` must then be None or its number of providers."""
     check_socket_path(home / DOOR)
     require_usable(home)
     require_local(home, "quorate node start")
@@ -66,7 +65,7 @@ def up(
 
 
 def require_no_tenant(home: Path) -> None:
-    """A person of a tenant has no process to start or stop, and keys that no purge should take."""
+    """Raise if `home` belongs to a tenant's user, who has no processes and whose keys a purge must not delete."""
     if is_of_tenant(str(home)):
         fix = "use that node, for example with quorate list, or choose another QUORATE_HOME for a node of your own"
         raise PolicyRefused(
@@ -75,7 +74,7 @@ def require_no_tenant(home: Path) -> None:
 
 
 def require_local(home: Path, instead: str) -> None:
-    """Keeps the commands for a local network away from keys and stores on which other machines depend."""
+    """Raise if `home` is not for a local network, to protect keys and stores on which other machines depend."""
     require_no_tenant(home)
     if spans_machines(str(home)):
         fix = f"run {instead}, or choose another QUORATE_HOME"

@@ -1,4 +1,4 @@
-"""Makes the keys of one process. A key that an earlier try has saved stays."""
+"""Creates the keys of one process. Keys that an earlier attempt saved are reused."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.node.admission.requests import Newcomer
 
 
 def newcomer_in(folder: Path, role: MemberRole, *, buys: bool = False) -> Newcomer:
-    """A process with all keys of its role. It has the name of its folder."""
+    """Load or create all keys that `role` needs in `folder`, and return a Newcomer named after that directory."""
     identity, tls_key = ensure_identity(folder), tls_key_in(folder)
     user = ensure_user_identity(folder.with_name("client")) if role == "requester" or buys else None
     if role == "provider":

@@ -1,6 +1,6 @@
-"""Brings the home of an earlier release to today's format, and keeps a copy of it as it was.
+"""Migrates the home of an earlier release to the current format, and keeps a copy of the original.
 
-The file `format` is written last. Until then, the names of the folders tell the next try how far this one has come.
+The file `format` is written last. Until then, a retry infers the progress from the directories that exist.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from quorate.home.paths import FORMAT_FILE, stop_command
 from quorate.model.units import MIB
 
 STEPS: dict[int, Callable[[Path], None]] = {
-    2: lambda home: None,  # 0.2.0 must still run this home until its network is upgraded
+    2: lambda home: None,  # release 0.2.0 must be able to use this home until its network is upgraded
 }
-"""What turns a home of each format into one of the next. After a kill, a step runs again on what it has left."""
+"""The step that converts each format into the next. A step must be safe to repeat after the process was killed."""
 COPY = "copy-of-"
-"""The release follows in the name of the folder."""
+"""The prefix of the copy's directory name, which ends with the release."""
 SPARE_BYTES = 64 * MIB
 CarryOver = Callable[[Path, Path], None]
 
 _UNFINISHED = ".migrating"
 _NOT_COPIED = re.compile(rf"{_UNFINISHED}|{COPY}.*|backups|artefacts|warm|.*/store\.db\.lock")
 _NEVER_CHANGED = re.compile(r"[^/]+/(blobs/[0-9a-f]{2}|data/[0-9a-f]{64})/[0-9a-f]+")
-"""Blobs and chunks of data sets. A hard link keeps them, and needs no room."""
+"""Blobs and chunks of data sets. They are immutable, so the copy uses hard links, which need no disk space."""
 _OF_FIRST = re.compile(r"network\.cbor|authority\.(pem|key)|localnet\.json|node|sequencer|(client|provider)(-[0-9]+)?")
 
 
@@ -49,11 +49,11 @@ class Migrated(NamedTuple):
 
 
 def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
-    """None if the home has today's format. The caller holds the lock of the home, and has seen that its deployment is
-    down. Only a home of 0.1.0 needs `carry_over`, which fills an empty folder from it."""
+    """Migrate `home`, or return None if it has the current format. The caller must hold the home's lock, with the
+    deployment stopped. Only a 0.1.0 home needs `carry_over`, which fills an empty directory from the old home."""
     was = format_of(home)
     if was.number == TODAY.number:
-        shutil.rmtree(home / CARRIED, ignore_errors=True)  # empty folders, left by a kill in the last step
+        shutil.rmtree(home / CARRIED, ignore_errors=True)  # left empty if the last step was killed
         return None
     copy = home / f"{COPY}{was.release}"
     try:
@@ -61,7 +61,7 @@ def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
             _replace_first(home, copy, carry_over)
         else:
             with _unused(home):
-                if not copy.exists():  # else an earlier try has made it, and a step may have begun
+                if not copy.exists():  # an earlier attempt's copy is kept, as a step may have changed the home
                     _keep_copy(home, copy)
                 convert(home)
     except OSError as fault:
@@ -70,7 +70,7 @@ def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
 
 
 def convert(home: Path) -> None:
-    """Keeps no copy. That suits an unpacked backup."""
+    """Convert `home` to the current format in place, without keeping a copy, as needed for an unpacked backup."""
     require_usable(home)
     for number in range(format_of(home).number, TODAY.number):
         STEPS[number](home)
@@ -84,7 +84,7 @@ def remove_copies(home: Path) -> None:
 
 @contextlib.contextmanager
 def _unused(home: Path) -> Iterator[None]:
-    """Holds the locks of all stores. The record of processes misses those in another container."""
+    """Lock all stores, or raise NetworkRunning. Unlike process records, this detects other containers' processes."""
     with contextlib.ExitStack() as held:
         for path in (*home.glob("*/store.db.lock"), *home.glob("agents/*/store.db.lock")):
             try:
@@ -100,7 +100,7 @@ def _unused(home: Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _built(home: Path, target: Path) -> Iterator[Path]:
-    """An empty folder, which gets the name `target` once all that it was filled with is on the disk."""
+    """Yield an empty directory. When the block succeeds, sync the directory to disk and rename it to `target`."""
     folder = home / _UNFINISHED
     shutil.rmtree(folder, ignore_errors=True)
     _require_room(home)
@@ -115,7 +115,8 @@ def _built(home: Path, target: Path) -> Iterator[Path]:
 
 
 def _sync_disk(folder: Path) -> None:
-    """syncfs(2) is far cheaper than a sync of each file. Unlike sync(2) it reports errors, and spares other disks."""
+    """Call syncfs(2). It is far cheaper than an fsync per file; unlike sync(2), it reports errors and flushes one
+    disk."""
     import ctypes
 
     if not (syncfs := getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)):
@@ -129,8 +130,8 @@ def _sync_disk(folder: Path) -> None:
 
 
 def _entries(home: Path, inside: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
-    """What a copy has, by its path in the home. A folder comes before its files. Links are not followed, but for those
-    to the folder of a process, which may be on another disk."""
+    """Yield the relative path and entry of everything to copy, each directory before its files. Only symlinks to a
+    process's directory are followed, because that directory may be on another disk."""
     with os.scandir(home / inside) as found:
         for entry in found:
             if not _NOT_COPIED.fullmatch(name := inside + entry.name):
@@ -180,7 +181,7 @@ def _is_linked(source: str, target: str) -> bool:
 
 
 def _copy_file(entry: os.DirEntry[str], target: str) -> None:
-    """With its mode and time. `shutil.copy2` asks the kernel three times as often."""
+    """Copy a file with its mode and times. `shutil.copy2` would make three times as many system calls."""
     found = entry.stat()
     with open(entry, "rb", buffering=0) as source, open(target, "xb") as out:
         os.fchmod(out.fileno(), stat.S_IMODE(found.st_mode))
@@ -189,7 +190,8 @@ def _copy_file(entry: os.DirEntry[str], target: str) -> None:
 
 
 def _replace_first(home: Path, copy: Path, carry_over: CarryOver) -> None:
-    """The old files become the copy. The home itself is never renamed: it has the lock, and may be a mount point."""
+    """Replace a 0.1.0 home's files, and move the old ones to `copy`. The home itself is locked and may be a mount
+    point."""
     carried, old = home / CARRIED, home / CARRIED / "old"
     if old.exists() and not any(old.iterdir()):  # nothing has moved, so release 0.1.0 may have run again since
         shutil.rmtree(home / _UNFINISHED, ignore_errors=True)

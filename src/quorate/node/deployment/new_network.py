@@ -57,19 +57,18 @@ EPOCH_MS = 60_000
 """Epochs are short, so that a user can see things expire."""
 STAKE_MICRO = 10**9
 VOTING_STAKE_MICRO, VOTING_CREDITS_MICRO = 10**12, 10**9
-"""What newcomers get under validators. Stake is power there, so a requester's gift must be far below a first stake."""
+"""The stake and credits of newcomers in a network with validators. Stake is voting power, so credits are far lower."""
 PROVIDER_CREDITS_MICRO = 200_000
-"""Enough to try `account send` and `stake add`. The largest invitation costs a millionth of the treasury."""
+"""Enough to try `account send` and `stake add`. This and the other gifts cost at most a millionth of the treasury."""
 BOND_MICRO = 1_000
 KIBIBYTE_MICRO = 1_000
 WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
-"""`reveal_ms` is longer than a restart of the network, because a committed member that is away for this whole window
-loses its bond. After a cancellation, the requester waits for `cancel_ms`. The other windows matter only if its node is
-dead."""
+"""`reveal_ms` outlasts a network restart, because a committed member that is offline for all of it loses its bond.
+After a cancellation, the requester waits for `cancel_ms`. The other windows matter only if its node is down."""
 
 
 class Founding(NamedTuple):
-    """The settings of a new network. An existing network keeps its own. Each user has an account."""
+    """The settings of a new network; they do not affect an existing one. `users` is the number of user accounts."""
 
     windows: Windows = WINDOWS
     epoch_ms: int = EPOCH_MS
@@ -92,9 +91,8 @@ FOUNDING = Founding()
 
 
 def found(home: Path, listen: str, public_host: str = "", founding: Founding = FOUNDING) -> list[NodeAddress]:
-    """Creates a network that other machines can join, but does not start it. The admission endpoint is at `listen`, and
-    the processes have the next ports. Returns these addresses as others dial them: at `public_host`, if that is
-    given."""
+    """Create a network that other machines can join, without starting it. The admission endpoint is at `listen`, and
+    the processes use the following ports. Return these addresses, with `public_host` as their host if it is given."""
     require_no_network(home)
     public, configs = placed(home, listen, public_host, founding)
     with alone(home):
@@ -104,7 +102,7 @@ def found(home: Path, listen: str, public_host: str = "", founding: Founding = F
 
 
 def placed(home: Path, listen: str, public_host: str, founding: Founding) -> tuple[list[NodeAddress], list[NodeConfig]]:
-    """The public addresses of a founder, and the settings of its processes. Writes nothing."""
+    """Return a founder's public addresses and the configurations of its processes, without writing anything."""
     names = ["validator" if founding.validators else "sequencer", "node"]
     own = in_a_row(listen, 1 + len(names) + founding.validators)
     mesh = own[1 : 1 + len(names)]
@@ -138,7 +136,7 @@ def placed(home: Path, listen: str, public_host: str, founding: Founding) -> tup
 
 
 def _choose_inner_addresses(usual: list[NodeAddress]) -> list[NodeAddress]:
-    """Return loopback addresses for the processes behind one port. The ports after 443 belong to other services."""
+    """Return loopback addresses for processes that share one public port. Ports below 1024 are avoided."""
     wanted = [f"{LOOPBACK}:{port if port >= 1024 else 7701 + place}" for place, (_, port) in enumerate(usual)]
     return [parse_endpoint(address, "listen") for address in kept_or_free(LOOPBACK, wanted)]
 
@@ -152,7 +150,7 @@ def require_no_network(home: Path) -> None:
 
 
 def create_whole(home: Path, names: list[str], founding: Founding, configs: Sequence[NodeConfig] = ()) -> None:
-    """Creates a network. If this is interrupted, removes everything that was created so far."""
+    """Create a network and save `configs`. On an error or interruption, remove everything that was created."""
     with whole_or_nothing(home, names):
         for config in configs:
             make_private_folder(config.folder)
@@ -181,8 +179,8 @@ def keys_without_network(home: Path) -> PolicyRefused:
 
 
 def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genesis:
-    """Creates the keys, certificates and genesis of a new network. Each user gets the same credits, and a folder with a
-    key: `client`, `client-2` and so on."""
+    """Create the keys, certificates and genesis of a new network. Each user gets the same credits, and a directory with
+    a key: `client`, `client-2` and so on."""
     home.mkdir(parents=True, exist_ok=True, mode=0o700)
     now = Millis(time.time_ns() // 1_000_000)
     clients = ["client", *(f"client-{number}" for number in range(2, founding.users + 1))]
@@ -198,7 +196,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
             )
             (home / name / "tls.pem").write_bytes(certificate_pem)
     if founding.validators:
-        from quorate.node.deployment.validator_keys import make_seat_keys  # a local network does not pay for the engine
+        from quorate.node.deployment.validator_keys import make_seat_keys  # slow import; validators only
 
         keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)
         genesis = _with_validator(genesis, keys)
@@ -208,7 +206,7 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
 
 
 def certified(home: Path, own: list[str], now: Millis, issuer: str) -> tuple[Authority, dict[str, Identity]]:
-    """Makes a founder's authority, and the keys and certificates of its `own` processes."""
+    """Create a founder's certificate authority, and the keys and certificates of its `own` processes."""
     lifetime = Lifetime(now, CERTIFICATE_MS)
     authority = Authority.create(issuer, Lifetime(now, AUTHORITY_MS), os.urandom)
     write_secret(home / "authority.key", authority.key_pem)
@@ -217,13 +215,13 @@ def certified(home: Path, own: list[str], now: Millis, issuer: str) -> tuple[Aut
     for name in own:
         key_pem = tls_key_in(home / name).public_pem
         (home / name / "tls.pem").write_bytes(authority.issue(identities[name].node_id, key_pem, lifetime, os.urandom))
-    if not (home / "artefact.key").exists():  # a founder's node that runs jobs has made it
+    if not (home / "artefact.key").exists():  # it exists already if the founder's node runs jobs
         write_secret(home / "artefact.key", os.urandom(32))
     return authority, identities
 
 
 def _with_validator(genesis: Genesis, keys: SeatKeys) -> Genesis:
-    """The founder is the first validator, with the stake that each later one gets."""
+    """Return the genesis with the founder as first validator, with the same stake as later validators."""
     account = GenesisAccount(
         bundle=genesis.ledger[0],
         role="validator",
@@ -259,7 +257,7 @@ def _genesis(name: str, identities: dict[str, Identity], now: Millis, founding: 
 
 
 def bare_genesis(name: str, founder: NodeId, now: Millis, founding: Founding) -> Genesis:
-    """The rules alone. The caller adds the keys of the ledger and the accounts."""
+    """Return a genesis with only the network's rules. The caller adds the ledger's keys and the accounts."""
     from quorate.verify.stark.system import shipped  # only a founder needs it
 
     return Genesis(
@@ -302,12 +300,11 @@ def bare_genesis(name: str, founder: NodeId, now: Millis, founding: Founding) ->
 
 
 def admitted(genesis: Genesis, authority: Authority, newcomer: Newcomer, operator: str = "") -> tuple[Genesis, bytes]:
-    """Admits the providers of a local network by the rules of the admission endpoint, before any process runs
-    (docs/adr/networks.md).
+    """Admit a local provider by the admission endpoint's rules, before any process runs (docs/adr/networks.md). Return
+    the extended genesis and the provider's certificate. Raise the same errors as a join.
 
-    Their registrations go into the genesis and not into a block. So all processes start at once, and nobody reconnects.
-    The genesis with one more provider, which is an operator of its own, and its certificate. Raises the refusals of a
-    join."""
+    Registering in the genesis, and not in a block, lets all processes start at once without reconnecting.
+    """
     now_ms, secret = genesis.created_ms, os.urandom(SECRET_BYTES)
     operator = operator or newcomer.name.replace("provider", "operator")
     made = rules.new_grant(InvitationOrder(operator=operator, role="provider"), secret, {}, now_ms)

@@ -1,5 +1,4 @@
-"""The caps that an operator gives to the nodes of a deployment: device profiles, and figures below the measured
-ones."""
+"""The resource limits that an operator sets for nodes: device profiles, and figures below the measured capacity."""
 
 from __future__ import annotations
 
@@ -15,8 +14,8 @@ from quorate.model.nodes.device_profiles import no_profile_on_ray, profile_named
 
 
 class NodeCaps(NamedTuple):
-    """None leaves a setting as it was, and zero offers what is measured. One profile is for all providers of the
-    deployment; several are for one provider each."""
+    """The requested limits. None leaves a figure unchanged, and zero selects the measured value. A single profile
+    applies to all providers of the deployment; several profiles apply to one provider each."""
 
     profiles: tuple[str, ...] = ()
     stated_cpu_cores: int | None = None
@@ -24,7 +23,7 @@ class NodeCaps(NamedTuple):
     stated_bandwidth_bytes_per_s: int | None = None
 
     def check(self, home: Path, providers: int) -> None:
-        """Raises for what the deployment cannot keep, before anything is made or changed."""
+        """Raise if the limits are invalid or exceed this machine's capacity, before anything is changed."""
         for name in self.profiles:
             profile_named(name)
         if len(self.profiles) not in (0, 1, providers):
@@ -48,7 +47,7 @@ class NodeCaps(NamedTuple):
         return {name: figure for name, figure in self._asdict().items() if isinstance(figure, int)}
 
     def given_to(self, configs: Sequence[NodeConfig]) -> list[NodeConfig]:
-        """A deployment without providers gives its profile to the process `node`."""
+        """Return `configs` with the limits applied to the providers, or to the `node` process if there are none."""
         names = [config.name for config in configs if "provider" in config.roles] or ["node"]
         return [self._capped(one, names.index(one.name)) if one.name in names else one for one in configs]
 

@@ -30,17 +30,15 @@ _SETTINGS = re.compile(
     r"|HF_(HUB_OFFLINE|ENDPOINT|HOME|HUB_CACHE)"
     r"|XDG_(CACHE_HOME|CONFIG_HOME|CONFIG_DIRS)"
 )
-"""What a node reads from its environment, except for the directories that the unit itself specifies. Of pip's and
-uv's variables, only those for downloads are listed, because others contain unrelated secrets, such as UV_PUBLISH_TOKEN.
-"""
+"""The variables that a node reads, except for the directories that the systemd unit sets. Only the download settings of
+pip and uv are listed, because their other variables hold unrelated secrets, such as UV_PUBLISH_TOKEN."""
 
 
 def save_environment(home: Path) -> list[str]:
-    """Save the node's settings for later starts, and return their names.
+    """Save the node's environment variables for later starts, and return their names.
 
-    The variables of this command take precedence over those of the running node, and these over what was saved before.
-    An empty variable removes a setting. If the running node still has it, the file keeps the empty value, so that the
-    next call does not copy the setting back.
+    This command's values override the running node's, which override the saved ones. An empty value removes a setting.
+    While the running node still has it, the file keeps the empty value, so that the next call does not restore it.
     """
     before, running = _read_saved(home), _read_running(home)
     removed = {name: value for name, value in before.items() if not value}
