@@ -69,9 +69,9 @@ def set_desk(home: Path, address: str, listen: str, *, new_key: bool) -> None:
             _replace_key(home)
         for config in _configs(home):
             roles = tuple(dict.fromkeys((*config.roles, "authority"))) if config.name == "node" else config.roles
-            desk = str(parse_endpoint(address or config.desk, "address"))
+            endpoint = str(parse_endpoint(address or config.desk, "address"))
             desk_listen = listen if address or listen else config.desk_listen
-            save_config(replace(config, roles=roles, desk=desk, desk_listen=desk_listen))
+            save_config(replace(config, roles=roles, desk=endpoint, desk_listen=desk_listen))
 
 
 def _replace_key(home: Path) -> None:
@@ -84,20 +84,20 @@ def _replace_key(home: Path) -> None:
     replace_file(home / "authority.pem", authority.certificate_pem)
 
 
-def desks_at(home: Path, desk: Invitation) -> DesksAnswer:
+def desks_at(home: Path, endpoint: Invitation) -> DesksAnswer:
     """Fetch the governors and peer addresses from an endpoint that the owner trusts. No secret is sent."""
     _node_config(home)
-    ask = partial(call_authority, desk.address, desk.fingerprint)
-    told = asyncio.run(ask_for_desks(ask, value_digest(load_genesis(home)), identity_under(home), _now_ms()))
-    return replace(told, connect=tuple(str(parse_endpoint(address, "connect")) for address in told.connect))
+    call = partial(call_authority, endpoint.address, endpoint.fingerprint)
+    response = asyncio.run(ask_for_desks(call, value_digest(load_genesis(home)), identity_under(home), _now_ms()))
+    return replace(response, connect=tuple(str(parse_endpoint(address, "connect")) for address in response.connect))
 
 
-def adopt_desks(home: Path, told: DesksAnswer) -> None:
+def adopt_desks(home: Path, response: DesksAnswer) -> None:
     """Save the result of `desks_at` in the configuration of each process. The deployment must be stopped."""
     with alone(home), disk_errors(home):
         for config in _configs(home):
-            save_desks(config.folder, told.desks)
-            save_config(replace(config, connect=tuple(dict.fromkeys((*config.connect, *told.connect)))))
+            save_desks(config.folder, response.desks)
+            save_config(replace(config, connect=tuple(dict.fromkeys((*config.connect, *response.connect)))))
 
 
 def _node_config(home: Path) -> NodeConfig:

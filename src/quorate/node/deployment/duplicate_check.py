@@ -27,32 +27,32 @@ LOOKS_MAX = 40
 """The number of polls. The connections of a machine that lost power stay open until their leases expire."""
 
 
-async def await_absence(ask: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
+async def await_absence(call: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
     """Poll an admission endpoint until it sees no node with this identity (docs/adr/networks.md). Raise NetworkRunning
     if the node stays connected, and NoNetwork if the endpoint does not respond."""
     for _ in range(LOOKS_MAX):
         request = PresenceRequest(network=network, bundle=identity.bundle, now_ms=now())
-        if not read_answer(await ask(signed_request(request, [identity])), PresenceAnswer).is_present:
+        if not read_answer(await call(signed_request(request, [identity])), PresenceAnswer).is_present:
             return
         await asyncio.sleep(LOOK_S)
     raise still_running("and is connected to a governor")
 
 
 async def await_absence_at_all(
-    asks: Mapping[str, AskAuthority], network: Digest, identity: Identity, *, is_promised: bool
+    calls: Mapping[str, AskAuthority], network: Digest, identity: Identity, *, is_promised: bool
 ) -> None:
     """Poll all admission endpoints. One must respond and none may see the node, or a lying governor could cause a
     double vote. `is_promised` overrides a minority that sees it, so that one governor cannot block every restore."""
     waits = (
-        await_absence(ask, network, identity, lambda: Millis(time.time_ns() // 1_000_000)) for ask in asks.values()
+        await_absence(call, network, identity, lambda: Millis(time.time_ns() // 1_000_000)) for call in calls.values()
     )
-    ends = await asyncio.gather(*waits, return_exceptions=True)
-    faults = {name: end for name, end in zip(asks, ends, strict=True) if end is not None}
-    for fault in faults.values():
-        if not isinstance(fault, QuorateError):
-            raise fault
-    seeing = [name for name, fault in faults.items() if isinstance(fault, NetworkRunning)]
-    is_minority = len(seeing) < ends.count(None)
+    outcomes = await asyncio.gather(*waits, return_exceptions=True)
+    errors = {name: outcome for name, outcome in zip(calls, outcomes, strict=True) if outcome is not None}
+    for error in errors.values():
+        if not isinstance(error, QuorateError):
+            raise error
+    seeing = [name for name, error in errors.items() if isinstance(error, NetworkRunning)]
+    is_minority = len(seeing) < outcomes.count(None)
     if seeing and not (is_minority and is_promised):
         other_fix = (
             "; most governors do not see it, so if you are sure that it is gone, add --old-node-is-gone"
@@ -60,8 +60,8 @@ async def await_absence_at_all(
             else ""
         )
         raise still_running(f"and is connected to {', '.join(seeing)}", other_fix)
-    if len(faults) == len(asks):  # this includes the case that every endpoint has changed its key
-        raise next(iter(faults.values()))
+    if len(errors) == len(calls):  # this includes the case that every endpoint has changed its key
+        raise next(iter(errors.values()))
 
 
 def still_running(where: str, other_fix: str = "") -> NetworkRunning:
@@ -78,22 +78,22 @@ def require_stopped(folder: Path, *, is_promised: bool) -> None:
     own = config.desk, (folder / "authority.pem").read_bytes()
     saved = load_desks(folder / "node")
     others = [one for one in (saved.governors if saved else ()) if one.account != identity.node_id]
-    desks = {(one.address, one.authority_pem) for one in others if is_usual_authority(one.authority_pem)} or {own}
+    endpoints = {(one.address, one.authority_pem) for one in others if is_usual_authority(one.authority_pem)} or {own}
 
     if "authority" in config.roles:
         with contextlib.suppress(NoNetwork):
             asyncio.run(call_authority(config.desk, fingerprint_of(own[1]), b""))
             raise still_running(f"at {config.desk}")
-        if desks == {own}:  # the restored node needs the same address, so it is enough that nothing responds there
+        if endpoints == {own}:  # the restored node needs the same address, so it is enough that nothing responds there
             return
     network = value_digest(load_genesis(folder))
-    pinned = [(address, fingerprint_of(pem)) for address, pem in sorted(desks)]
-    asks = {f"{address!a} (key {key.hex()[:16]})": partial(call_authority, address, key) for address, key in pinned}
+    pinned = [(address, fingerprint_of(pem)) for address, pem in sorted(endpoints)]
+    calls = {f"{address!a} (key {key.hex()[:16]})": partial(call_authority, address, key) for address, key in pinned}
     try:
-        asyncio.run(await_absence_at_all(asks, network, identity, is_promised=is_promised))
-    except (NoNetwork, WrongNetwork) as fault:
+        asyncio.run(await_absence_at_all(calls, network, identity, is_promised=is_promised))
+    except (NoNetwork, WrongNetwork) as error:
         if not is_promised:
-            message = f"no governor could confirm that the old node has stopped: {fault.message}"
+            message = f"no governor could confirm that the old node has stopped: {error.message}"
             fix = "start a governor, or check yourself that the old node has stopped and add --old-node-is-gone"
             raise NoNetwork(message, field="authority", fix=fix) from None
 

@@ -116,12 +116,12 @@ def require_provider(uptime_per_mille: int | None, roles: Sequence[str]) -> None
         raise ContradictoryOptions("only a provider can promise an uptime", field="uptime", fix="omit --uptime")
 
 
-def check_listener(door: TcpListener | None) -> None:
+def check_listener(listener: TcpListener | None) -> None:
     """Open and close the API's TCP listener, to raise any error that the node would get at startup."""
-    if door and door.address:
+    if listener and listener.address:
         from quorate.node.deployment.tcp_listener import open_tcp_listener
 
-        open_tcp_listener(door).listener.close()
+        open_tcp_listener(listener).listener.close()
 
 
 def extras_of(bucket: str, ray: str = "", door: TcpListener | None = None) -> Extras:

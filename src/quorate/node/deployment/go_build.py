@@ -41,16 +41,16 @@ def build_go_program(package: str, target: Path) -> None:
     """
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
-        if lack := lack_of_room(target.parent, BUILD_BYTES):
-            raise DiskFull(f"{target.name} cannot be built: {lack}", fix="free some space, or set XDG_DATA_HOME")
+        if shortage := lack_of_room(target.parent, BUILD_BYTES):
+            raise DiskFull(f"{target.name} cannot be built: {shortage}", fix="free some space, or set XDG_DATA_HOME")
         # Build next to the target, because /tmp is often small or mounted noexec.
         with tempfile.TemporaryDirectory(prefix=".build-", dir=target.parent) as name:
             scratch = Path(name)
             _run_install(_fetch_go(scratch), package, scratch)
             (program,) = (scratch / "bin").iterdir()
             program.replace(target)
-    except (OSError, subprocess.TimeoutExpired) as fault:
-        raise _build_error(package, str(fault)) from None
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise _build_error(package, str(error)) from None
 
 
 def _fetch_go(scratch: Path) -> Path:
@@ -61,8 +61,8 @@ def _fetch_go(scratch: Path) -> Path:
     archive.symlink_to(asyncio.run(PackageFiles(scratch / "download").fetch(GO_PACKAGE)))
     try:
         extract(archive, scratch / "toolchain")
-    except Exception as fault:  # rattler's errors have no common base class
-        raise OSError(f"{archive.name} cannot be unpacked: {fault}") from None
+    except Exception as error:  # rattler's errors have no common base class
+        raise OSError(f"{archive.name} cannot be unpacked: {error}") from None
     return scratch / "toolchain" / "go"
 
 

@@ -77,7 +77,7 @@ def join(home: Path, invitation: Invitation, settings: JoinSettings) -> Welcome:
                 shutil.rmtree(home / "client", ignore_errors=True)
             raise
         with disk_errors(home):
-            make = _validator_config if welcome.role == "validator" else _config
+            make = _validator_config if welcome.role == "validator" else _member_config
             save_config(settings.extras.added_to(make(home, invitation, settings, welcome)))
             replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
             replace_file(home / "authority.pem", welcome.authority_pem)
@@ -149,7 +149,7 @@ def _with_keys(home: Path, settings: JoinSettings) -> Newcomer:
     return keys._replace(name=name, check_terms=partial(_check_terms, settings))
 
 
-def _config(home: Path, invitation: Invitation, settings: JoinSettings, welcome: Welcome) -> NodeConfig:
+def _member_config(home: Path, invitation: Invitation, settings: JoinSettings, welcome: Welcome) -> NodeConfig:
     hubs = read_genesis(welcome.genesis).hubs
     config = replace(
         first_config(home, "node"),
@@ -167,7 +167,7 @@ def _validator_config(home: Path, invitation: Invitation, settings: JoinSettings
     """Create a validator's keys and return its configuration. If the network has hubs, `--listen` makes it a hub."""
     genesis = read_genesis(welcome.genesis)
     make_seat_keys(home / "node", settings.consensus_key, founds=False)
-    config = _config(home, invitation, settings._replace(hub=genesis.hubs and bool(settings.listen)), welcome)
+    config = _member_config(home, invitation, settings._replace(hub=genesis.hubs and bool(settings.listen)), welcome)
     host = host_towards(config.desk) or LOOPBACK
     listen = str(in_a_row(settings.listen, 2)[1]) if settings.listen else kept_or_free(host, [""])[0]
     return replace(config, engine_listen=listen, engine_program=engine_for(settings.consensus_key))

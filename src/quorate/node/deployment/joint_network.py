@@ -76,8 +76,8 @@ def make_card(
             card, was_provider = read_card_file(home / CARD)
             if (card.operator, card.address, was_provider) != (operator, str(public[0]), is_provider):
                 option = f"{'with' if was_provider else 'without'} --provider"
-                said = f"this machine already has a card, as {card.operator} at {card.address}, {option}"
-                raise InvalidField(said, field="card", fix=AGAIN)
+                message = f"this machine already has a card, as {card.operator} at {card.address}, {option}"
+                raise InvalidField(message, field="card", fix=AGAIN)
             return card
         with new_network.whole_or_nothing(home, PROCESSES):
             for config in configs:
@@ -108,15 +108,15 @@ def read_card_file(path: Path) -> CardFile:
     try:
         card = decode(data.removeprefix(PROVIDER_MARK), FoundingCard)
         _check_operator(card.operator)
-        desk = in_a_row(card.address, 4)[0]
+        endpoint = in_a_row(card.address, 4)[0]
         check_point(card.seat.draw, "draw")
         for bundle in (card.node, card.user, card.validator):
             check_bundle(bundle)
     except QuorateError:
         raise InvalidField(f"{path} is not a founder's card, or is damaged", field="card", fix=fix) from None
-    if desk.is_wildcard:
+    if endpoint.is_wildcard:
         raise InvalidField(
-            f"{path} contains the wildcard address {desk}, which other machines cannot connect to",
+            f"{path} contains the wildcard address {endpoint}, which other machines cannot connect to",
             field="card",
             fix=fix,
         )
@@ -146,11 +146,11 @@ def found_together(
         cards = sorted(cards, key=lambda card: card.operator)
         genesis = joint_genesis(cards, threshold, providers)
         others = [str(one) for card in cards if card != own.card for one in in_a_row(card.address, 3)[1:]]
-        desks = Desks(0, tuple(Governor(node_id(card.node), card.authority_pem, card.address) for card in cards))
+        governors = Desks(0, tuple(Governor(node_id(card.node), card.authority_pem, card.address) for card in cards))
         for name in PROCESSES:
             config = replace(load_config(home / name / "config.json"), home=str(home))
             save_config(replace(config, connect=(config.connect[0], *others)))
-            save_desks(config.folder, desks)
+            save_desks(config.folder, governors)
             replace_file(config.folder / ROOTS, b"".join(sorted(card.authority_pem for card in cards)))
         write_format(home)
         replace_file(home / "network.cbor", encode(genesis))

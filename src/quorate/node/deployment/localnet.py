@@ -49,7 +49,7 @@ def up(
     with disk_errors(home):
         checked_switches(home, switches, was_up=is_up(home))
     if is_up(home):
-        _require_shape(home, nodes)
+        _check_provider_count(home, nodes)
     else:
         with alone(home):
             if not (home / "network.cbor").exists():
@@ -81,7 +81,7 @@ def require_local(home: Path, instead: str) -> None:
         raise PolicyRefused(f"{home} belongs to a network of several machines", field="QUORATE_HOME", fix=fix)
 
 
-def _require_shape(home: Path, nodes: int | None) -> None:
+def _check_provider_count(home: Path, nodes: int | None) -> None:
     providers = len(process_names(home)) - 2
     if nodes not in (None, providers):
         raise NetworkRunning(

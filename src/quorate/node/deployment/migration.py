@@ -35,7 +35,9 @@ _UNFINISHED = ".migrating"
 _NOT_COPIED = re.compile(rf"{_UNFINISHED}|{COPY}.*|backups|artefacts|warm|.*/store\.db\.lock")
 _NEVER_CHANGED = re.compile(r"[^/]+/(blobs/[0-9a-f]{2}|data/[0-9a-f]{64})/[0-9a-f]+")
 """Blobs and chunks of data sets. They are immutable, so the copy uses hard links, which need no disk space."""
-_OF_FIRST = re.compile(r"network\.cbor|authority\.(pem|key)|localnet\.json|node|sequencer|(client|provider)(-[0-9]+)?")
+_FIRST_RELEASE_FILES = re.compile(
+    r"network\.cbor|authority\.(pem|key)|localnet\.json|node|sequencer|(client|provider)(-[0-9]+)?"
+)
 
 
 class Migrated(NamedTuple):
@@ -60,12 +62,12 @@ def migrate(home: Path, carry_over: CarryOver | None = None) -> Migrated | None:
         if was == FIRST and carry_over:
             _replace_first(home, copy, carry_over)
         else:
-            with _unused(home):
+            with _lock_stores(home):
                 if not copy.exists():  # an earlier attempt's copy is kept, as a step may have changed the home
                     _keep_copy(home, copy)
                 convert(home)
-    except OSError as fault:
-        raise world_error(fault, home, "migrating") from None
+    except OSError as error:
+        raise world_error(error, home, "migrating") from None
     return Migrated(home, was, copy)
 
 
@@ -83,23 +85,23 @@ def remove_copies(home: Path) -> None:
 
 
 @contextlib.contextmanager
-def _unused(home: Path) -> Iterator[None]:
+def _lock_stores(home: Path) -> Iterator[None]:
     """Lock all stores, or raise NetworkRunning. Unlike process records, this detects other containers' processes."""
     with contextlib.ExitStack() as held:
         for path in (*home.glob("*/store.db.lock"), *home.glob("agents/*/store.db.lock")):
             try:
                 fcntl.lockf(held.enter_context(path.open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
             except (BlockingIOError, PermissionError):
-                said, fix = (
+                message, fix = (
                     f"a process is still using {path.parent}",
                     f"run {stop_command(home)} where the process was started",
                 )
-                raise NetworkRunning(said, field="QUORATE_HOME", fix=fix) from None
+                raise NetworkRunning(message, field="QUORATE_HOME", fix=fix) from None
         yield
 
 
 @contextlib.contextmanager
-def _built(home: Path, target: Path) -> Iterator[Path]:
+def _build_directory(home: Path, target: Path) -> Iterator[Path]:
     """Yield an empty directory. When the block succeeds, sync the directory to disk and rename it to `target`."""
     folder = home / _UNFINISHED
     shutil.rmtree(folder, ignore_errors=True)
@@ -153,28 +155,28 @@ def _require_room(home: Path) -> None:
         if not (can_link and found.st_dev == device and _NEVER_CHANGED.fullmatch(name)):
             needed += -(-found.st_size // disk.f_frsize) * disk.f_frsize
     if (free := disk.f_bavail * disk.f_frsize) < needed:
-        said = f"{home} has {free // MIB} MiB free, too little for the copy that a migration keeps"
+        message = f"{home} has {free // MIB} MiB free, too little for the copy that a migration keeps"
         fix = "free some disk space, then run the same command again"
-        raise DiskFull(said, field="QUORATE_HOME", limit=f"at least {-(-needed // MIB)} MiB", fix=fix)
+        raise DiskFull(message, field="QUORATE_HOME", limit=f"at least {-(-needed // MIB)} MiB", fix=fix)
 
 
 def _keep_copy(home: Path, copy: Path) -> None:
-    with _built(home, copy) as folder:
+    with _build_directory(home, copy) as folder:
         for name, entry in _entries(home):
             target = f"{folder}/{name}"
             if _is_folder(name, entry):
                 os.mkdir(target, FOLDER_MODE)
             elif entry.is_symlink():
                 os.symlink(os.readlink(entry), target)
-            elif entry.is_file() and not (_NEVER_CHANGED.fullmatch(name) and _is_linked(entry.path, target)):
+            elif entry.is_file() and not (_NEVER_CHANGED.fullmatch(name) and _try_link(entry.path, target)):
                 _copy_file(entry, target)
 
 
-def _is_linked(source: str, target: str) -> bool:
+def _try_link(source: str, target: str) -> bool:
     try:
         os.link(source, target)
-    except OSError as fault:
-        if fault.errno in (errno.EXDEV, errno.EPERM, errno.ENOTSUP, errno.EMLINK):
+    except OSError as error:
+        if error.errno in (errno.EXDEV, errno.EPERM, errno.ENOTSUP, errno.EMLINK):
             return False
         raise
     return True
@@ -203,14 +205,17 @@ def _replace_first(home: Path, copy: Path, carry_over: CarryOver) -> None:
                 field="QUORATE_HOME",
                 fix="move it out of the home directory",
             )
-        with _unused(home), _built(home, carried) as folder:
+        with _lock_stores(home), _build_directory(home, carried) as folder:
             for name in ("old", "new"):
                 (folder / name).mkdir(FOLDER_MODE)
             carry_over(home, folder / "new")
             (folder / "new" / FORMAT_FILE).unlink(missing_ok=True)
     new = carried / "new"
     if old.exists():
-        _move([one for one in home.iterdir() if _OF_FIRST.fullmatch(one.name) or (new / one.name).exists()], old)
+        _move(
+            [one for one in home.iterdir() if _FIRST_RELEASE_FILES.fullmatch(one.name) or (new / one.name).exists()],
+            old,
+        )
         _move([old], home, copy.name)
     _move(list(new.glob("*")), home)
     write_format(home)

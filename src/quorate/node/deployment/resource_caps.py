@@ -27,9 +27,9 @@ class NodeCaps(NamedTuple):
         for name in self.profiles:
             profile_named(name)
         if len(self.profiles) not in (0, 1, providers):
-            said = f"{len(self.profiles)} profiles were given for {providers} providers"
+            message = f"{len(self.profiles)} profiles were given for {providers} providers"
             raise InvalidField(
-                said,
+                message,
                 field="profile",
                 fix="pass one profile for all providers, or one for each; use none for no profile",
             )
@@ -49,11 +49,11 @@ class NodeCaps(NamedTuple):
     def given_to(self, configs: Sequence[NodeConfig]) -> list[NodeConfig]:
         """Return `configs` with the limits applied to the providers, or to the `node` process if there are none."""
         names = [config.name for config in configs if "provider" in config.roles] or ["node"]
-        return [self._capped(one, names.index(one.name)) if one.name in names else one for one in configs]
+        return [self._apply_to(one, names.index(one.name)) if one.name in names else one for one in configs]
 
-    def _capped(self, config: NodeConfig, place: int) -> NodeConfig:
+    def _apply_to(self, config: NodeConfig, index: int) -> NodeConfig:
         if self.profiles:
-            profile = profile_named(self.profiles[place % len(self.profiles)])
+            profile = profile_named(self.profiles[index % len(self.profiles)])
             if profile and config.ray:
                 raise no_profile_on_ray()
             config = replace(config, device_profile=profile.name if profile else "")
