@@ -1,8 +1,9 @@
-"""What a cover pays once for. Clause, version, log and attempt stay out of it, because the office chooses those.
+"""Computes the payment key, for which a cover pays only once.
 
-Without `once_for`, the 32 bytes are a digest of the event's source and id. With it, they are a digest of the names of
-the fields (8), a digest of their values (16), and the signed time of the event (8). A keyed cover reads each part.
-Caps and an end need that time, so a step without `once_for` pays from a keyed cover as if it had named `ID_FIELDS`.
+The key excludes the clause, version, log and attempt, because the agent's owner controls them. Without `once_for`, its
+32 bytes are a digest of the event's source and id. With it, they are a digest of the field names (8 bytes), a digest of
+their values (16), and the event's signed time (8). A keyed cover needs that time for caps and end dates, so a step
+without `once_for` pays from a keyed cover as if it had named `ID_FIELDS`.
 """
 
 from __future__ import annotations
@@ -24,12 +25,12 @@ RULE_BYTES, KEY_BYTES = 8, 24
 FIELDS_MAX = 8
 DAY = "day"
 ID_FIELDS = ("event.id", "event.source")
-"""The key of a keyed cover that was given no fields. Every event has both."""
+"""The default key fields of a keyed cover. Every event has both."""
 _FIELD = re.compile(r"day|event\.(?:source|id|type|region|subject|data(?:\.[\w-]{1,40}){1,4})", re.ASCII)
 
 
 def key_fields(names: Sequence[str]) -> tuple[str, ...]:
-    """Sorted, so that another order is no other key. Raises InvalidField."""
+    """Validate the key's field names and sort them, so that their order does not change the key."""
     if not 1 <= len(set(names)) == len(names) <= FIELDS_MAX:
         raise InvalidField(
             f"the list of {len(names)} fields is empty, too long or has a duplicate (these event fields decide which "
@@ -49,12 +50,12 @@ def rule_of(fields: Sequence[str]) -> bytes:
 
 
 def event_key(source: str, event_id: str) -> str:
-    """The key of a payment without `once_for`."""
+    """Return the key of a payment without `once_for`."""
     return _digest("quorate cover event", source, event_id).hex()
 
 
 def payment_key(step: Step, event: Event) -> str:
-    """Raises BadEvent if the event lacks a field of the key."""
+    """Return the step's payment key for an event, in hex. Raise BadEvent if the event lacks a key field."""
     if not step.once_for:
         return event_key(event.source, event.id)
     key = rule_of(step.once_for) + _digest("quorate cover key", *(_value(event, name) for name in step.once_for))
@@ -71,7 +72,7 @@ def time_in(key: bytes) -> int:
 
 
 def _value(event: Event, name: str) -> str:
-    """7, 7.0 and "7" are one value, and so are the two encodings of a letter with an accent."""
+    """Return a field's value in normal form: 7, 7.0 and "7" are equal, as are equivalent Unicode encodings."""
     if name == DAY:
         return str(event.at_ms // DAY_MS)
     value: Any = {"event": event.fields}

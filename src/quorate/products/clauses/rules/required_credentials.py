@@ -1,7 +1,7 @@
-"""Which credentials the programs of a clause need. The agent asks before each step, and an auditor asks again.
+"""Determines the credentials that a clause's programs need. The agent checks them before each step, as do auditors.
 
-A step relies on the programs of all steps before it. So a model whose credential is revoked in mid-case stops the next
-step, also if that is the payment.
+A step relies on the programs of all earlier steps. If a model's credential is revoked during a case, the next step
+therefore stops, even if it is the payment.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from quorate.products.clauses.rules.clause import Clause, Demand, Step
 
 
 def demands_at(clause: Clause, step: Step) -> Iterator[tuple[str, Demand]]:
-    """Each demand that must be met before `step`, with the path of its program."""
+    """Yield each credential requirement that must be met before `step`, with the path of its program."""
     relied_on = clause.steps[: clause.steps.index(step) + 1] if step in clause.steps else (step,)
     return ((one.program, demand) for one in relied_on for demand in one.credentials)
 
@@ -23,7 +23,10 @@ def demands_at(clause: Clause, step: Step) -> Iterator[tuple[str, Demand]]:
 def presentations_for(
     clause: Clause, step: Step, held: Sequence[str], trust: TrustFiles, at_ms: int
 ) -> tuple[str, ...]:
-    """They show no claim, because the log is public. Raises BadCredential, RevokedCredential or MissingExtra."""
+    """Return presentations of the credentials that the step needs. They reveal no claims, because the log is public.
+
+    Raise BadCredential, RevokedCredential or MissingExtra.
+    """
     found = []
     for program, demand in demands_at(clause, step):
         try:

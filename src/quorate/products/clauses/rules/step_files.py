@@ -1,8 +1,7 @@
-"""How the files of a step become the input of its job, and how its output is kept. The check of a case makes both
-again, and compares them with the receipt.
+"""Builds the input of a step's job, and defines how its output is stored. An audit rebuilds both to check a receipt.
 
-An input that comes from an earlier step is named by the digest of that step's output file. So the chain shows in the
-log, also while the values are private.
+An input from an earlier step is identified by the digest of that step's output file, so the log shows the chain of
+steps even when the values are private.
 """
 
 from __future__ import annotations
@@ -21,8 +20,9 @@ STDIN = "stdin"
 
 
 class KeptOutput(NamedTuple):
-    """`canonical` is what the members have voted on. `out_key` is the job's K_out, and empty for a public job. It is
-    the salt of the file too: so the file alone shows a reader that this output won the vote, and opens nothing else."""
+    """A step's stored output. `canonical` is what the members voted on. `out_key` is the job's output key K_out (empty
+    if public), and also salts the file. The file thus proves that this output won the vote, and decrypts nothing
+    else."""
 
     out_key: bytes
     canonical: bytes
@@ -37,19 +37,19 @@ class KeptOutput(NamedTuple):
 
     @property
     def output(self) -> Output:
-        """Conditions and later steps read its `stdout`. Raises MalformedBytes."""
+        """The decoded output, whose `stdout` conditions and later steps read. May raise MalformedBytes."""
         return decode(self.canonical, Output)
 
 
 def step_workspace(program_name: str, files: Mapping[str, bytes]) -> Workspace:
-    """`files` has the inputs, and a script under `program_name`. A step gets no other file and no variable,
-    because each of them could change what the signed program does."""
+    """Return a workspace with only `files`: the inputs, and any script under `program_name`. Other files and
+    environment variables are excluded, because they could change what the signed program does."""
     ordered = tuple(RunFile(path, files[path]) for path in sorted(files))
     return Workspace(name=program_name, environment=(), files=ordered, data=())
 
 
 def step_input(step: Step, script: bytes, inputs: Mapping[str, bytes], *, is_bare: bool) -> bytes:
-    """The plain input of the step's job. A module without imports `is_bare`: it gets only its standard input."""
+    """Return the unencrypted input of the step's job. `is_bare` means a module without imports: it gets only stdin."""
     files, stdin = {name: content for name, content in inputs.items() if name != STDIN}, inputs.get(STDIN, b"")
     if is_bare:
         if files or step.arguments:

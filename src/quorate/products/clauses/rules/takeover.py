@@ -1,4 +1,4 @@
-"""When a newer version of a clause may run the event of an earlier case. Agent, witness and auditor all ask here."""
+"""Decides when a newer version of a clause may rerun an earlier case's event. Used by agents, witnesses and audits."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from quorate.products.clauses.rules.log_entries import CaseEnded, CaseStarted, E
 
 
 def refusal_of_takeover(earlier: Sequence[Entry], start: CaseStarted) -> str:
-    """Why the case with the entries `earlier` cannot give way to `start`, or nothing. A request for money is enough
-    to refuse: its approvals may still be on their way, and the newer version may name another cover."""
+    """Return why `start` cannot take over the case with the entries `earlier`, or "" if it can. Any payment request
+    prevents a takeover: its approvals may still be in transit, and the newer version may name another cover."""
     if not earlier or not isinstance(first := earlier[0], CaseStarted):
         return "has no entry that starts it"
     if (occasion_of(first), first.trigger, first.event) != (occasion_of(start), start.trigger, start.event):
@@ -24,5 +24,5 @@ def refusal_of_takeover(earlier: Sequence[Entry], start: CaseStarted) -> str:
 
 
 def occasion_of(start: CaseStarted) -> tuple[str, str, str]:
-    """The same for the cases of one event under all versions of a clause."""
+    """Return a key that is the same for all cases of one event, under any version of the clause."""
     return start.labels.clause.partition("@")[0], start.source, start.event_id

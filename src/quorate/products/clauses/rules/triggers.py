@@ -1,4 +1,4 @@
-"""Triggers of cases: the times of a schedule, the end of another case, and the time before a forecast event."""
+"""Triggers of cases: the times of a schedule, the end of another case, and the lead time before a forecast event."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.products.clauses.rules.events import Event, own_event
 from quorate.texts.strict_parsers import time_ms, time_text
 
 ON_TIME_MS = 60_000
-"""A run that is noticed later than this was missed."""
+"""A scheduled run that is noticed later than this counts as missed."""
 _FIELDS = (
     ("minute", "0 to 59", "0,30"),
     ("hour", "0 to 23", "22-23,0-5"),
@@ -62,8 +62,8 @@ def next_run_ms(clause: Clause, after_ms: int) -> int | None:
 
 
 def due_event(clause: Clause, handled_ms: int, now_ms: int) -> Event | None:
-    """The run of a schedule that is due. Runs up to `handled_ms` are dealt with, so a clock that is set back repeats
-    none. Of several missed runs only the last one counts, and only if the clause says so."""
+    """Return the event of the scheduled run that is due, if any. Runs up to `handled_ms` never repeat, even if the
+    clock is set back. Of several missed runs only the last counts, and only if the clause has `missed = "last"`."""
     due_ms = _tick_ms(clause.on.source, now_ms // 1000 + 1, reverse=True)
     if due_ms is None or due_ms <= handled_ms or (clause.on.missed == "none" and now_ms - due_ms >= ON_TIME_MS):
         return None
@@ -77,8 +77,8 @@ def run_event(clause: Clause, due_ms: int) -> Event:
 def after_event(
     clause: Clause, before: Clause, case: str, end: str, at_ms: int, outputs: Mapping[str, Any]
 ) -> Event | None:
-    """The event that the end of a case of `before` is for `clause`, if any. Events are public, so the outputs of
-    private steps are left out. Raises BadEvent if the others are too large for an event."""
+    """Return the event that starts `clause` when a case of `before` ends, if any. Events are public, so the outputs of
+    private steps are omitted. Raise BadEvent if the other outputs are too large for an event."""
     if (clause.on.kind, clause.on.source) != ("after", before.name) or end not in clause.on.ends:
         return None
     if clause.region != before.region:
@@ -89,7 +89,7 @@ def after_event(
 
 
 def require_no_circle(clause: Clause, standing: Iterable[Clause]) -> None:
-    """Clauses that start each other would spend money for ever."""
+    """Raise BadText if the clause would close a cycle of `after` triggers, which would spend money forever."""
     before = {each.name: each.on.source for each in (*standing, clause) if each.on.kind == "after"}
     name = clause.name
     for _ in before:
@@ -102,7 +102,7 @@ def require_no_circle(clause: Clause, standing: Iterable[Clause]) -> None:
 
 
 def start_ms(clause: Clause, event: Event, now_ms: int) -> int:
-    """When the case of an event starts. Raises BadEvent for a forecast whose time has come: it is too late to act."""
+    """Return when the event's case starts. Raise BadEvent for a forecast whose time has already passed."""
     if clause.on.kind != "forecast":
         return now_ms
     field = f"data.{clause.on.at}"

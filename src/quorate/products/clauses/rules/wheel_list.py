@@ -1,4 +1,4 @@
-"""The wheels of a native step as a text that an authority can read: file name, size and SHA-256 of one wheel a line."""
+"""Reads and writes the readable list of a native step's wheels. Each line has a wheel's file name, size and SHA-256."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ def wheel_list(lock: WheelLock) -> bytes:
 
 
 def read_wheel_list(text: bytes, path: str) -> WheelLock:
-    """Raises BadText."""
     try:
         return WheelLock(wheels=tuple(map(_wheel, text.splitlines())))
     except InvalidField as fault:

@@ -1,5 +1,5 @@
-"""The statements of a witness to an agent. Each is JSON in a DSSE envelope with one signature, that of the witness's
-account. It names the key of the log, so that it counts for no other office."""
+"""The statements that a witness sends to an agent. Each is JSON in a DSSE envelope, signed only by the witness's
+account. It contains the key of the audit log, so that it cannot be replayed to another agent."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Testimony(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class Cosigning(Testimony, frozen=True, kw_only=True, tag="cosignature"):
-    """`note` is a checkpoint of the log with one cosignature, which `key` verifies."""
+    """A cosigned checkpoint. `note` is the checkpoint with one cosignature, which `key` verifies."""
 
     key: _Key
     note: Annotated[str, Meta(max_length=2048)]
@@ -37,20 +37,20 @@ class AboutStep(Testimony, frozen=True, kw_only=True):
 
 
 class Objection(AboutStep, frozen=True, kw_only=True, tag="objection"):
-    """`rule` is the rule of the witness's own policy that refuses the step."""
+    """An objection to a step. `rule` is the rule of the witness's own policy that denies the step."""
 
     rule: Annotated[str, Meta(pattern=rf"^[ -~]{{1,{RULE_CHARACTERS_MAX}}}\Z")]
 
 
 class DisclosureWish(AboutStep, frozen=True, kw_only=True, tag="disclosure"):
-    """Asks for the private files that a payment rests on. They are sealed to `seal_key`. So neither the node nor
-    somebody who repeats the question can read them."""
+    """A request for the private files on which a payment depends. The response is sealed to `seal_key`, so that neither
+    the node nor anyone who replays the request can read it."""
 
     seal_key: Annotated[bytes, Meta(max_length=2048)]
 
 
 class Approving(AboutStep, frozen=True, kw_only=True, tag="approval"):
-    """`receipt` is that of the witness's call of the cover, in its canonical bytes."""
+    """An approval of a payment. `receipt` is the encoded receipt of the witness's call to the cover."""
 
     receipt: bytes
 
@@ -63,7 +63,7 @@ def signed_testimony(said: Testimony, witness: Identity) -> bytes:
 
 
 def opened_testimony(envelope: bytes, kind: type[_T], log_key: str) -> tuple[str, _T]:
-    """The did of the signer, and what it says. Raises BadText or BadSignature."""
+    """Verify an envelope, and return the signer's DID and the statement. Raise BadText or BadSignature."""
     text = read_signed(envelope, TESTIMONY_TYPE)
     if len(text.signatures) != 1 or not text.signatures[0].keyid.startswith(DID):
         raise BadSignature(

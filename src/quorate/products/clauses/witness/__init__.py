@@ -1,1 +1,1 @@
-"""The witness: an outsider's process that follows the log of an office, objects to steps, and approves payments."""
+"""The witness: an independent process that follows an agent's audit log, objects to steps, and approves payments."""

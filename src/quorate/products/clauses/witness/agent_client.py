@@ -1,4 +1,4 @@
-"""A witness's client for the node of an office. No answer is believed before it is checked."""
+"""The client with which a witness calls an agent's node. All responses are untrusted until they are verified."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ class AgentClient:
         api.answer_bytes_max = ANSWER_BYTES_MAX
 
     async def ask(self, endpoint: Endpoint[Q, A], question: Q) -> A:
-        """Every refusal but UnknownBlob becomes a WorldError. So an office cannot end the witness by answering with an
-        error such as LogForked."""
+        """Send a request, and convert every error except UnknownBlob to WorldError. Otherwise an agent could stop the
+        witness by responding with an error such as LogForked."""
         try:
             async with asyncio.timeout(ANSWER_S_MAX):
                 return await self._api.ask(endpoint, question)
@@ -47,7 +47,7 @@ class AgentClient:
         return await self.ask(logs.log_tile, logs.TileName(path.removeprefix("tile/")))
 
     async def file(self, name: str) -> bytes | None:
-        """A public file, or None if the office does not show it."""
+        """Download and verify a public file. Return None if the agent does not provide it."""
         try:
             content = await self.ask(logs.log_file, logs.LogFileName(name))
         except UnknownBlob:

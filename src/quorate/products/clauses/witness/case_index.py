@@ -1,4 +1,4 @@
-"""Sorts the entries of a log by their cases, and says what a witness has to do."""
+"""Groups the entries of an audit log by case, and tracks the work that a witness has left to do."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.products.clauses.rules.takeover import occasion_of
 
 
 class SeenCase(NamedTuple):
-    """`entries` are by their index in the log."""
+    """A case as read from the log. `entries` is keyed by log index."""
 
     start: log_entries.CaseStarted
     entries: dict[int, log_entries.Entry]
@@ -26,13 +26,13 @@ class SeenCase(NamedTuple):
         ]
 
     def decisions(self) -> list[log_entries.StepJudged]:
-        """The last decision about each step that the office has let begin."""
+        """Return the last decision that allowed each step of the last attempt."""
         return list(
             {one.step: one for one in self.present if isinstance(one, log_entries.StepJudged) and one.allowed}.values()
         )
 
     def has_word_of(self, witness: str) -> bool:
-        """Whether the log has an objection or an approval of this witness, in the last attempt."""
+        """Return whether the last attempt has an objection or an approval from this witness."""
         first, *later = self.present
         assert isinstance(first, log_entries.CaseStarted | log_entries.CaseRewound)
         words = (one for one in later if isinstance(one, log_entries.StepObjected | log_entries.PaymentApproved))
@@ -41,18 +41,19 @@ class SeenCase(NamedTuple):
 
 @dataclass
 class Occasion:
-    """The cases of one event under all versions of a clause, accepted or not. `places` are the indexes of their
-    entries. Only the `claimant`, the first to ask for money, is paid: the versions may name different covers."""
+    """The cases of one event under all versions of a clause, accepted or not. `places` are the log indexes of their
+    entries. Only `claimant`, the first to request a payment, is paid, because the versions may name different
+    covers."""
 
     places: list[int] = field(default_factory=list)
     claimant: str = ""
 
 
 class CaseIndex:
-    """It keeps only indexes. `texts` are those of entry 0 and of all texts. `envelopes` has the file of each text.
-    `owing` has the index of the entry in which a case asks for money. `unproven` has such an index for each
-    attempt whose transfer the log does not show, also after a rewind or an end. `published` has the first index of
-    each clause, and `unread` the name@version of clauses that have cases and are not accepted."""
+    """An index of log positions. `texts` lists entry 0 and all publications and withdrawals. `envelopes` maps each
+    text's digest to its signed file, and `published` each clause to its first entry. `owing` maps a case to its current
+    payment request. `unproven` holds the request of every attempt without a logged transfer, even after a rewind or the
+    case's end. `unread` has the name@version of clauses that have cases but are not accepted."""
 
     def __init__(self, accepted: Collection[str]) -> None:
         self._accepted = accepted
@@ -69,7 +70,7 @@ class CaseIndex:
         self._occasions: dict[tuple[str, str, str], Occasion] = {}
 
     def take(self, data: bytes) -> str:
-        """Takes the next entry. Says what is odd about it, if anything."""
+        """Index the next entry. Return a warning about it, or an empty string."""
         index, self.size = self.size, self.size + 1
         try:
             entry = log_entries.entry_of(data)

@@ -1,7 +1,7 @@
-"""Which clauses are older than the rule that a paying clause names its operators (docs/adr/clauses.md).
+"""Tracks the clauses that predate the rule that a paying clause must name its operators (docs/adr/clauses.md).
 
-Dates in a log are the office's word, so they do not count. What counts is the witness's own copy of the log from an
-earlier release, and an anchor or a receipt that the ledger has signed under an earlier protocol.
+Dates in a log prove nothing, because the agent writes them. The accepted evidence is the witness's own copy of the log
+from an earlier release, or an anchor or receipt that the ledger signed under an earlier protocol.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ FILE = "earlier-clauses"
 
 
 def is_before_rule(proven: Proven) -> bool:
-    """The caller has checked the proof."""
+    """Return whether the proof was signed under a protocol without the rule. The caller must have verified it."""
     return not any(RULES[decode(one.body, Checkpoint).protocol].clauses_name_operators for one in proven.checkpoints)
 
 
 class EarlierClauses:
-    """Their digests. The file has one on each line."""
+    """The persistent set of these clauses' digests, stored one per line."""
 
     def __init__(self, folder: Folder) -> None:
         self._folder = folder

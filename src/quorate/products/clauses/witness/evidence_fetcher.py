@@ -1,5 +1,5 @@
-"""Fetches what a judgement needs from the office: the question about a step, or all files of a case that asks for
-money. The case is then checked as an auditor checks it."""
+"""Fetches from the agent the evidence that a witness needs, and checks it as an auditor would. The evidence is the
+policy input of a step, or all files of a case that requests a payment."""
 
 from __future__ import annotations
 
@@ -35,15 +35,15 @@ from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.texts.signed import POLICY_TYPE, read_signed
 
 FILES_BYTES_MAX = 512 * MIB
-"""Of one case."""
+"""The limit on the total size of one case's files."""
 
 
 class _NotFetched(Exception):
-    """Leaves the check, which cannot wait for a file."""
+    """Aborts the synchronous check of a case, so that a missing file can be downloaded first."""
 
 
 def _unseen_step(clause: Clause, report: CaseCheck) -> str:
-    """A script is part of its job's input. So a step whose input is not shown could have printed anything."""
+    """Return a step whose input must be disclosed but is not, or "". The input includes the script that ran."""
     last = {link.name: link.standing for link in report.links}
     steps = steps_behind(clause) if clause.steps[-1].discloses == "inputs" else ()
     return next((step.name for step in steps if last.get(f"{step.name}: input") != "shown"), "")
@@ -63,7 +63,7 @@ class Examiner:
         self._history, self._case_index, self._since_ms = history, case_index, since_ms
 
     async def objection(self, case: SeenCase, decisions: list[StepJudged]) -> tuple[StepJudged, str] | None:
-        """The first of these steps that the witness's policy refuses, and the rule."""
+        """Return the first of these decisions whose step the witness's policy denies, with the denying rule."""
         clause = self._policy.clauses[case.start.clause]
         for entry in decisions if self._policy.policies else ():
             question, theirs = await self._question(entry), await self._policies(entry)
@@ -72,8 +72,8 @@ class Examiner:
         return None
 
     async def refusal(self, case: SeenCase, asked: PaymentAsked, now_ms: int) -> str:
-        """Why the case does not earn this payment, or nothing."""
-        # The payment may rest on steps of earlier attempts.
+        """Return why the case does not justify this payment, or an empty string if it does."""
+        # The payment may depend on steps of earlier attempts.
         last = {one.step: one for one in case.entries.values() if isinstance(one, StepJudged) and one.allowed}
         if found := await self.objection(case, list(last.values())):
             return f"step {found[0].step}: {found[1]}"
@@ -93,13 +93,13 @@ class Examiner:
         return refusal_of_time(clause, kept_event(clause, files[case.start.event] or b""), self._since_ms, now_ms)
 
     async def has_run_before_rule(self, case: SeenCase) -> bool:
-        """For a case that has passed the check. Its jobs name the digest of the clause, so the text is as old."""
+        """Return whether a verified case ran before clauses had to name operators, which proves its clause is older."""
         first = next(one for one in case.entries.values() if isinstance(one, StepVoted) and one.verified)
         settlement = decode(await self._office.file(first.receipt or "") or b"", Receipt).settlement
         return settlement is not None and is_before_rule(settlement)
 
     async def refusal_of_sender(self, case: SeenCase) -> str:
-        """For a case that has passed the check. A thief can write any date, so an earlier event is refused too."""
+        """Refuse a verified case if its senders' keys were all replaced. A key thief could backdate an event."""
         clause = self._policy.clauses[case.start.clause]
         if not clause.on.senders or case.start.event in self._policy.trusted_events:
             return ""
@@ -112,7 +112,7 @@ class Examiner:
         return f"the ledger has replaced the keys of {names}; {fix}"
 
     async def is_settled(self, case: SeenCase, cover: CoverState) -> bool:
-        """Whether ledger and files show that the case earns nothing more. An office can end a case on its own word."""
+        """Return whether the ledger and the files prove that the case is owed nothing, whatever the agent claims."""
         clause, files = self._policy.clauses[case.start.clause], dict[str, bytes | None]()
         report = await self._checked(case, files)
         if report.outcome != "valid" or not report.end:
@@ -148,7 +148,7 @@ class Examiner:
         return None
 
     async def _policies(self, entry: StepJudged) -> list[Policy]:
-        """The office's policies. One that it does not show lets every provider through, as far as the witness knows."""
+        """Return the agent's enforced policies. A policy that it withholds is treated as allowing every provider."""
         names = (
             self._case_index.envelopes[digest] for digest in entry.policies if digest in self._case_index.envelopes
         )
@@ -157,7 +157,7 @@ class Examiner:
         return [policy for policy in policies if not policy.shadow]
 
     async def _disclosed(self, asked: PaymentAsked) -> dict[str, bytes | None]:
-        """They stay in memory only, and only during the check."""
+        """Download the private files of a payment. They are held only in memory, and only during the check."""
         tools = self._client.proposer
         key = SealKey.generate(tools.draw)
         wish = DisclosureWish(

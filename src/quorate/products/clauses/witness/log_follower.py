@@ -1,6 +1,6 @@
 """Runs a witness. One task follows the log, cosigns and objects. Another approves payments, which takes longer.
 
-The log says what is left to do: a witness speaks again until its word is an entry. So a restart forgets nothing.
+Pending work is derived from the log: a statement is resent until it is logged, so a restart loses nothing.
 """
 
 from __future__ import annotations
@@ -61,12 +61,12 @@ from quorate.products.clauses.witness.replaced_keys import replaced_among
 POLL_S = 0.5
 AGAIN_MS, AGAIN_MS_MAX = 500, 30_000
 COSTLY_AGAIN_MS_MAX = 600_000
-"""A call that fails costs a fee, and a check that fails costs time."""
+"""The longest retry delay for costly work: a failed call costs a fee, and a failed check costs time."""
 CONFLICT_AGAIN_MS_MAX = 4_000
 ANCHOR_MS = 10_000
 KEY_FILE, SINCE_FILE, NOTE_FILE = "cosigning.key", "since", "checkpoint"
 INHERITED_FILE = "inherited"
-"""How many entries the copy had when a release that demands operators first opened it."""
+"""Stores the size of the log's copy when it was first opened by a release that requires clauses to name operators."""
 
 DeedKind = Literal["follows", "cosigned", "objected", "approved", "paid", "refused", "waits", "warning"]
 
@@ -75,7 +75,7 @@ WAIT_S = 120.0
 
 
 class Deed(msgspec.Struct, frozen=True):
-    """One thing that a witness reports. `case` is empty if it is about the whole log."""
+    """An action or warning that a witness reports. `case` is empty if the report is about the whole log."""
 
     kind: DeedKind
     case: str
@@ -84,8 +84,8 @@ class Deed(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class WitnessContext:
-    """`client` has the witness's own keys, at a node that it trusts. `peers` gives checkpoints that other witnesses
-    have handed over, by the name of each. A `since_ms` replaces the time of the first start."""
+    """The dependencies of a witness. `client` has the witness's own keys, and uses a trusted node. `peers` returns the
+    checkpoints received from other witnesses, by name. `since_ms` overrides the time of the first start."""
 
     client: Client
     office: AgentClient
@@ -105,14 +105,14 @@ class _Elsewhere(NamedTuple):
 
 
 class _NotNow(Exception):
-    """The payment is looked at again, after a pause of at most `longest_ms`."""
+    """Postpones a task: `deed` is reported, and the task is retried after at most `longest_ms`."""
 
     def __init__(self, deed: Deed, longest_ms: int) -> None:
         self.deed, self.longest_ms = deed, longest_ms
 
 
 class Witness:
-    """`is_consistent` says that the last poll has found one history, and nobody who has seen more of it."""
+    """A witness of one log. `is_consistent` is true if the last poll found no fork and no longer log elsewhere."""
 
     def __init__(self, policy: WitnessPolicy, tools: WitnessContext) -> None:
         self._policy = policy
@@ -142,7 +142,7 @@ class Witness:
         self._told: dict[str, Deed] = {}
 
     async def run(self) -> None:
-        """Works until it is cancelled. Raises LogForked, once the evidence lies in the folder `fork`."""
+        """Run until cancelled. If the log forks, write the evidence to the directory `fork` and raise LogForked."""
         try:
             self.history.require_one()
             self._say("start", Deed("follows", "", f"{self._policy.log_key.partition('+')[0]} as {self.did}"))
@@ -176,7 +176,7 @@ class Witness:
                     await self._judge(self._case(case))
 
     async def _follow(self) -> None:
-        """What others have seen is asked for first. So the office's own checkpoint cannot be older by chance."""
+        """Update the log's copy. Others' checkpoints are fetched first, so that an honest agent's is never older."""
         history, is_consistent = self.history, False
         try:
             others = await self._elsewhere()
@@ -212,7 +212,7 @@ class Witness:
         return checked_opening(first, binding, self._policy.log_key, self._tools.client.parties.network)
 
     async def _elsewhere(self) -> list[_Elsewhere]:
-        """The log's own signature is the evidence, so it does not matter who has brought a checkpoint."""
+        """Collect checkpoints from other sources. The log's own key signs them, so the source need not be trusted."""
         notes, now_ms = dict(self._tools.peers()), self._tools.clock.monotonic_ms()
         if self._opened and (now_ms >= self._anchor_due_ms or not self.is_consistent):
             self._anchor = await self._anchored(self._opened)
@@ -277,7 +277,7 @@ class Witness:
             ):
                 with self._trying(f"late {index}", name):
                     asked = entry_of(self.history.entry(index))
-                    # The vote may have paid, although the case has gone on.
+                    # The witness's vote may have triggered a payment, although the case has since moved on.
                     if isinstance(asked, PaymentAsked) and self._approver.has_counted(asked):
                         await self._approve(asked)
                     self._answered.add(index)
@@ -287,7 +287,7 @@ class Witness:
                     await self._end_cover(clause)
 
     async def _end_cover(self, clause: Clause) -> None:
-        """It looks again after its consent too, because an approval takes that back."""
+        """Consent to ending the cover if nothing is due. Keep checking, because an approval revokes the consent."""
         client, contract = self._tools.client, clause.steps[-1].contract
         cover, name = await read_cover(client, contract), f"the cover of {clause.id}"
         if cover.has_ended:
@@ -302,7 +302,8 @@ class Witness:
         raise _NotNow(Deed("approved", "", f"the end of {name}"), AGAIN_MS_MAX)
 
     def _stranded_vote(self, contract: str, cover: CoverState) -> bytes:
-        """The event of an own vote that can never pay, as after a race for the cap. It would block the consent."""
+        """Return the event of this witness's vote that can never pay, as after a race for the cap. It blocks
+        consent."""
         for asked in (entry_of(self.history.entry(at)) for at in self._case_index.unproven.values()):
             if isinstance(asked, PaymentAsked) and asked.contract == contract:
                 with contextlib.suppress(InvalidField):
@@ -325,7 +326,7 @@ class Witness:
         return "" if self.is_consistent and index.size == size else "the log has changed meanwhile"
 
     async def _answer(self, case: SeenCase, index: int) -> Deed:
-        """A call that has begun is finished first, because the office needs its receipt also after the payment."""
+        """Approve or refuse a payment. A started call is always finished, because the agent needs its receipt."""
         asked = case.entries[index]
         name = case.start.case
         tools, clause = self._tools, self._policy.clauses[case.start.clause]
@@ -360,8 +361,9 @@ class Witness:
         return Deed("approved", name, f"{in_credits(asked.amount_micro)} to {clause.name_of(asked.to)}")
 
     async def _refusal(self, case: SeenCase, asked: PaymentAsked, index: int) -> str:
-        """The sender's keys are asked for each time, because a case may wait long for money. Replaced keys of an
-        authority stop nothing: the witness has accepted the text itself, and the funder may be an authority."""
+        """Return why the payment is refused, or "". The sender's keys are rechecked each time, as a case may wait long
+        for money. An authority's replaced keys only cause a warning: the witness accepted the text itself, and the
+        funder may be an authority."""
         clause, tools = self._policy.clauses[case.start.clause], self._tools
         if index not in self._checked:
             if refusal := await self._examiner.refusal(case, asked, tools.clock.now_ms()):
@@ -377,7 +379,8 @@ class Witness:
         return await self._examiner.refusal_of_sender(case)
 
     def _first_with_key(self, cover: CoverState, asked: PaymentAsked, index: int) -> str:
-        """A witness has one vote for each key. If witnesses gave it to different cases, none would be paid."""
+        """Return an earlier case with the same payment key. A witness has one vote per key, and must not split
+        votes."""
         key = cover.key_of(payout_of(asked).event).hex()
         earlier = (at for at in self._case_index.owing.values() if at < index and at not in self._refused)
         for other in (entry_of(self.history.entry(at)) for at in earlier):
@@ -405,14 +408,14 @@ class Witness:
         return self._pauses.get(matter, (0, 0))[0] <= self._tools.clock.monotonic_ms()
 
     def _pause(self, matter: str, longest_ms: int) -> None:
-        """Each pause is longer, and of random length, so that witnesses whose calls have met do not meet again."""
+        """Delay a retry with exponential backoff and jitter, so that witnesses do not keep colliding."""
         pause_ms = min(longest_ms, 2 * self._pauses.get(matter, (0, AGAIN_MS // 2))[1])
         drawn_ms = pause_ms * (128 + self._tools.client.proposer.draw(1)[0] // 2) // 256
         self._pauses[matter] = (self._tools.clock.monotonic_ms() + drawn_ms, pause_ms)
 
     @contextlib.contextmanager
     def _trying(self, matter: str, case: str = "") -> Iterator[None]:
-        """Only evidence of a fork ends the witness. The office chooses the bytes, so any other fault is one case's."""
+        """Report an error and schedule a retry. The agent controls the input, so only a proven fork is fatal."""
         try:
             yield
         except _NotNow as reason:
@@ -441,7 +444,7 @@ class Witness:
 
 
 class _Call(msgspec.Struct, frozen=True):
-    """`head` is empty between two tries. `job` is set when the vote has counted."""
+    """The saved state of an approval call. `head` is empty between tries. `job` is set once the vote has counted."""
 
     tries: int = 0
     head: bytes = b""
@@ -451,23 +454,23 @@ class _Call(msgspec.Struct, frozen=True):
 class Approver:
     """Calls `approve` on a cover from the witness's own account.
 
-    The head of a call is saved before the call is sent. After a crash, the same head gives the same draft under the
-    same client key, and so the same job. So the witness always finds the receipt of a vote that it has cast.
+    The contract's head is saved before the call is sent. After a crash, the same head gives the same draft and client
+    key, and hence the same job. The witness can therefore always find the receipt of a vote that it has cast.
     """
 
     def __init__(self, client: Client, store: Store) -> None:
         self._client, self._store = client, store
 
     def has_begun(self, asked: PaymentAsked) -> bool:
-        """Whether a call is under way or has counted."""
+        """Return whether a call is in progress or has already counted."""
         return bool(self._call(asked).head)
 
     def has_counted(self, asked: PaymentAsked) -> bool:
         return bool(self._call(asked).job)
 
     async def approve(self, asked: PaymentAsked) -> Receipt:
-        """The receipt of the vote. Raises the error of a try that failed, such as StateConflict. The next call of this
-        method then tries again, on the newest head and under a new key."""
+        """Approve the payment and return the vote's receipt. A failed try raises its error, such as StateConflict. The
+        next call of this method then retries with the newest head and a new client key."""
         call = self._call(asked)
         if not call.head:
             call = _Call(call.tries, encode(await self._client.contract(asked.contract)))
@@ -478,7 +481,7 @@ class Approver:
         return await self._client.receipt(call.job)
 
     async def _settled(self, asked: PaymentAsked, call: _Call) -> str:
-        """A try is given up only when its job cannot count any more."""
+        """Submit the call and return its job id. A try is abandoned only when its job can no longer take effect."""
         draft = Builder().call(decode(call.head, ContractHead), APPROVE, *payout_of(asked)).build()
         key, job = f"approve/{_name(asked)}/{file_name(call.head)[:16]}/{call.tries}", ""
         try:

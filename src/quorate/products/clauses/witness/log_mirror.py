@@ -1,4 +1,4 @@
-"""The witness's own copy of a log. It takes only entries that a signed checkpoint stands for, and it only grows."""
+"""The witness's own append-only copy of an audit log. It accepts only entries that a signed checkpoint covers."""
 
 from __future__ import annotations
 
@@ -14,15 +14,16 @@ from quorate.products.clauses.audit.signed_checkpoints import TreeHead, checked_
 
 ENTRY, STANDING = "entry", "log"
 NEWS_BYTES_MAX = 1 << 28
-"""Entries cannot be checked before the last one has come. So an office could fill the memory without this limit."""
+"""Limits one download. Entries cannot be verified until all have arrived, so an agent could otherwise exhaust
+memory."""
 
 FetchTile = Callable[[str], Awaitable[bytes]]
 
 
 class Fork(msgspec.Struct, frozen=True):
-    """Evidence of two histories. `ours` is a signed checkpoint. `theirs` is another, or the words of the ledger's
-    anchor. The longer history had the root `prefix_root` at the size of the shorter one, as `proof` shows (RFC 6962).
-    The shorter one has another root."""
+    """Evidence that a log has two histories. `ours` is a signed checkpoint, and `theirs` is another one or the ledger's
+    anchor. `proof` (RFC 6962) shows that the longer history had the root `prefix_root` at the size of the shorter one,
+    whose root is different."""
 
     found_in: str
     ours: str
@@ -39,7 +40,7 @@ class Fork(msgspec.Struct, frozen=True):
 
 
 class History:
-    """`note` is the newest checkpoint. After a `fork`, nothing more is taken."""
+    """The copy of the log. `note` is the newest checkpoint. Once `fork` is set, no more entries are accepted."""
 
     def __init__(self, store: Store, log_key: str) -> None:
         self._store, self._key = store, log_key
@@ -68,8 +69,8 @@ class History:
             raise self.fork.error()
 
     async def follow(self, note: bytes, fetch: FetchTile) -> list[bytes]:
-        """The new entries up to this checkpoint, once they are durable. Raises
-        LogForked with evidence, and BrokenLog for bytes that prove nothing."""
+        """Download, store and return the new entries up to this checkpoint. Raise LogForked if there is evidence of a
+        fork, and BrokenLog for invalid data that proves nothing."""
         head, old_size = checked_head(note, self._key), len(self)
         if head.size <= old_size:
             await self.compare(head, note.decode(), "the office's checkpoint")
@@ -89,7 +90,7 @@ class History:
         raise await self._mismatch(head, note, fetch)
 
     async def compare(self, head: TreeHead, shown: str, found_in: str) -> bool:
-        """Raises LogForked if `head` is of another history. False if it is longer than this copy."""
+        """Return whether this copy is at least as long as `head`. Raise LogForked if their histories differ."""
         self.require_one()
         if head.size > len(self):
             return False
@@ -98,7 +99,7 @@ class History:
         return True
 
     async def _mismatch(self, head: TreeHead, note: bytes, fetch: FetchTile) -> LogForked | BrokenLog:
-        """Only the other history as a whole tells a fork from bytes that were changed on their way."""
+        """Download the whole log to tell a fork from data corrupted in transit, and return the matching error."""
         theirs = tiles.new_tree()
         theirs.extend(await _fetched(fetch, 0, head.size))
         if theirs.root() != head.root or theirs.root(len(self)) == self._tree.root():

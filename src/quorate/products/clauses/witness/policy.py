@@ -1,7 +1,7 @@
-"""The policy of a witness, and what follows from it for a step and for a payment. It has no IO.
+"""A witness's policy, and the decisions that follow from it for steps and payments. This module does no I/O.
 
-A clause is accepted by the digest of its text, which names authorities, senders, programs, cover and receiver. So no
-text that an office publishes by itself ever leads to an approval.
+A clause is accepted by the digest of its text, which names the authorities, senders, programs, cover and receiver. A
+text that the agent's owner publishes unilaterally therefore never leads to an approval.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ from quorate.texts.strict_parsers import time_text
 
 @dataclass(frozen=True)
 class WitnessPolicy:
-    """`clauses` are by their digests. `trust` gives the witness's own DID documents and status lists. Only a
-    witness that `trusts_sealed` serves a clause whose amount the office could steer through a private step, and only
-    one that `trusts_providers` a new clause without operators. One that `ends_covers` consents once nothing is due.
-    `trusted_events` are the digests of signed events that count although their sender's keys were replaced."""
+    """The settings of a witness. `clauses` is keyed by digest. `trust` returns its own DID documents and status lists.
+    `trusts_sealed` accepts clauses whose amount the agent's owner could influence through a private step, and
+    `trusts_providers` accepts new clauses without operators. `ends_covers` consents to end a cover once nothing is due.
+    `trusted_events` are the digests of signed events that are accepted although their sender's keys were replaced."""
 
     log_key: str
     clauses: Mapping[str, Clause]
@@ -87,8 +87,8 @@ class WitnessPolicy:
 def objection_to(
     policy: WitnessPolicy, clause: Clause, step: Step, asked: JobQuestion | None, theirs: Sequence[Policy]
 ) -> str:
-    """The rule by which the witness refuses a step, or nothing. `asked` is the office's question to its own policies,
-    which are `theirs`. What the clause says of the job counts more than what the office says."""
+    """Return the rule by which the witness denies a step, or "". `asked` is the input that the agent gave to its own
+    policies, `theirs`. Facts from the clause override those that the agent reports."""
     if step.kind == "pay":
         return ""
     said = asked.job if asked else {}
@@ -97,14 +97,14 @@ def objection_to(
     job |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose, "private": step.private}
     job |= {"here": False, "drawn_by_ledger": step.kind == "call"}
     job |= {"privacy": "sealed" if step.private else "none", "simulated": False}
-    job |= {} if step.kind == "call" else {"proof": step.proof}  # the owner of a contract has chosen that of a call
+    job |= {} if step.kind == "call" else {"proof": step.proof}  # the contract's owner sets a call's method
     question = JobQuestion(job, asked.open if asked else 0, asked.offers if asked else ())
     return _refusing_rule(policy, question, theirs)
 
 
 def objection_to_run(policy: WitnessPolicy, parsed: ParsedReceipt, asked: JobQuestion | None) -> str:
-    """The same for a job that has run. Its receipt shows the job and its members, whatever the office has asked. Only
-    the claims of their credentials come from the question, which the check of the case has proven."""
+    """Like `objection_to`, for a job that has run. The job and its members are read from the receipt. Only the claims
+    of their credentials come from the agent's policy input, which the check of the case has verified."""
     claims = {offer.get("provider"): offer.get("claims", {}) for offer in (asked.offers if asked else ())}
     members = (
         offer_facts(parsed.offers[one], parsed.operators[one], claims.get(did_of(one), {})) for one in parsed.asked
@@ -125,15 +125,15 @@ def _refusing_rule(policy: WitnessPolicy, question: JobQuestion, theirs: Sequenc
 
 
 def warning_of_operators(clause: Clause, members: Iterable[MemberView]) -> str:
-    """It is no refusal, because one operator could then stop all payments by leaving."""
+    """Return a warning about operators that are not members. A refusal would let one stop all payments by leaving."""
     named = {name for step in clause.steps for name in step.operators}
     free = ", ".join(sorted(named - {one.operator for one in members if one.state != "removed"}))
     return free and f"{clause.id} names operators that are not members: {free}; whoever gets such a name can vote"
 
 
 def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) -> str:
-    """The dates in a log are the office's word. Without its own clock, a witness would pay for a flood of ten years
-    ago, or for next year's runs of a schedule."""
+    """Return why the event's time is unacceptable, or "". The agent writes the log's dates, so the witness uses its own
+    clock. Otherwise it could pay for a flood of ten years ago, or for next year's scheduled runs."""
     if event.at_ms > now_ms + AHEAD_MS_MAX:
         return f"the event is dated {time_text(event.at_ms)}, which is in the future"
     if start_ms(clause, event, event.at_ms) < since_ms - clause.on.late_ms:
@@ -142,7 +142,7 @@ def refusal_of_time(clause: Clause, event: Event, since_ms: int, now_ms: int) ->
 
 
 def refusal_of_end(clause: Clause, cover: CoverState, witness: bytes, epoch_ms: int, now_ms: int) -> str:
-    """Why the cover cannot end now, whatever the log says. The votes of others do not count: one could invent them."""
+    """Return why the cover cannot end now, or "". Other witnesses' votes are ignored, because they could be bogus."""
     if (keyed := cover.keyed) is None or keyed.until_ms == UNLIMITED:
         return "it was created without --until"
     if now_ms < (from_ms := max(keyed.end_epoch * epoch_ms, keyed.until_ms + clause.on.late_ms)):
@@ -151,9 +151,9 @@ def refusal_of_end(clause: Clause, cover: CoverState, witness: bytes, epoch_ms: 
 
 
 def refusal_of_money(policy: WitnessPolicy, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
-    """An event that has been paid gets more only as a correction: by a later attempt of the very case that paid it."""
+    """Return why the cover must not pay, or "". Only a later attempt of the case that paid an event may add to it."""
     payout = payout_of(asked)
-    # The check of a case accepts both forms of an id's key, and a plain cover would pay the event once under each.
+    # The audit accepts both formats of an event id's key, and a plain cover would pay the event once for each.
     if payout.event.startswith(rule_of(ID_FIELDS)) != is_keyed_by_id(cover):
         return "the payment is requested under the key of another kind of cover"
     if refusal := cover.refusal(payout):
