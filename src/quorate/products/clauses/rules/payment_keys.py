@@ -82,12 +82,12 @@ def _value(event: Event, name: str) -> str:
         return str(int(value))
     if isinstance(value, str) and value.strip():
         return unicodedata.normalize("NFC", value.strip())
-    said = (
+    message = (
         "this field of the event is missing"
         if value is None
         else "this field of the event is not a string or an integer"
     )
-    raise BadEvent(said, field=name, fix="include the field, because the clause pays once for each of its values")
+    raise BadEvent(message, field=name, fix="include the field, because the clause pays once for each of its values")
 
 
 def _digest(*parts: str) -> bytes:

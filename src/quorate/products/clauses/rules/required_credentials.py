@@ -31,8 +31,8 @@ def presentations_for(
     for program, demand in demands_at(clause, step):
         try:
             text = demanded(held, (demand.type, subject_of_file(clause.files[program])), trust, demand.issuers, at_ms)
-        except (BadCredential, RevokedCredential) as fault:
-            fault.field = f"{fault.field} of {program}"
+        except (BadCredential, RevokedCredential) as error:
+            error.field = f"{error.field} of {program}"
             raise
         found.append(presented(text, ()))
     return tuple(dict.fromkeys(found))

@@ -44,10 +44,10 @@ def require_schedule(line: str, field: str) -> None:
         raise BadText(
             f"{line!r} is not a valid schedule: it needs 5 fields, and has {len(parts)}", field=field, fix=fix
         )
-    if _comes(line):
+    if _ever_matches(line):
         return
     for place, (name, limit, example) in enumerate(_FIELDS):
-        if not _comes(" ".join(part if at == place else "*" for at, part in enumerate(parts))):
+        if not _ever_matches(" ".join(part if at == place else "*" for at, part in enumerate(parts))):
             fix = f"write *, a value, a range from low to high, or a list such as {example}"
             raise BadText(
                 f"{parts[place]!r} in the schedule {line!r} is not a valid {name}", field=field, limit=limit, fix=fix
@@ -112,7 +112,7 @@ def start_ms(clause: Clause, event: Event, now_ms: int) -> int:
     return now_ms if clause.on.lead_ms is None else max(now_ms, expected_ms - clause.on.lead_ms)
 
 
-def _comes(line: str) -> bool:
+def _ever_matches(line: str) -> bool:
     try:
         return _tick_ms(line, 0) is not None
     except (CronSimError, ValueError):

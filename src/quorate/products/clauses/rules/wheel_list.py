@@ -18,8 +18,8 @@ def wheel_list(lock: WheelLock) -> bytes:
 def read_wheel_list(text: bytes, path: str) -> WheelLock:
     try:
         return WheelLock(wheels=tuple(map(_wheel, text.splitlines())))
-    except InvalidField as fault:
-        raise BadText(fault.message, field=path, limit=fault.limit, fix=WRITE_AGAIN) from None
+    except InvalidField as error:
+        raise BadText(error.message, field=path, limit=error.limit, fix=WRITE_AGAIN) from None
 
 
 def _wheel(line: bytes) -> Wheel:

@@ -58,8 +58,8 @@ class Approving(AboutStep, frozen=True, kw_only=True, tag="approval"):
 _T = TypeVar("_T", bound=Testimony)
 
 
-def signed_testimony(said: Testimony, witness: Identity) -> bytes:
-    return sign(TESTIMONY_TYPE, json_bytes(said), witness).to_bytes()
+def signed_testimony(statement: Testimony, witness: Identity) -> bytes:
+    return sign(TESTIMONY_TYPE, json_bytes(statement), witness).to_bytes()
 
 
 def opened_testimony(envelope: bytes, kind: type[_T], log_key: str) -> tuple[str, _T]:
@@ -70,15 +70,15 @@ def opened_testimony(envelope: bytes, kind: type[_T], log_key: str) -> tuple[str
             "the witness's statement is not signed by exactly one account", field="statement", limit="one did:quorate"
         )
     (witness,) = signers_of(text)
-    said = typed(read_json(text.payload, "statement", BadText, ENVELOPE_BYTES_MAX), kind, "statement")
-    if json_bytes(said) != text.payload:
+    statement = typed(read_json(text.payload, "statement", BadText, ENVELOPE_BYTES_MAX), kind, "statement")
+    if json_bytes(statement) != text.payload:
         raise BadText(
             "the witness's statement is not in canonical form", field="statement", limit="one line with sorted keys"
         )
-    if said.log != log_key:
+    if statement.log != log_key:
         raise BadText("the witness's statement is about a different log", field="log", limit=log_key)
-    return witness, said
+    return witness, statement
 
 
-def disclosure_context(wish: DisclosureWish) -> bytes:
-    return f"quorate disclosure {wish.log} {wish.case} {wish.attempt} {wish.step}".encode()
+def disclosure_context(request: DisclosureWish) -> bytes:
+    return f"quorate disclosure {request.log} {request.case} {request.attempt} {request.step}".encode()

@@ -37,8 +37,8 @@ class AgentClient:
             ) from None
         except UnknownBlob:
             raise
-        except QuorateError as fault:
-            raise WorldError(f"{endpoint.name}: {str(fault)[:300]}", field="office") from None
+        except QuorateError as error:
+            raise WorldError(f"{endpoint.name}: {str(error)[:300]}", field="office") from None
 
     async def checkpoint(self) -> bytes:
         return (await self.ask(logs.log_checkpoint, None)).encode(errors="replace")

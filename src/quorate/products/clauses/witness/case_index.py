@@ -35,8 +35,8 @@ class SeenCase(NamedTuple):
         """Return whether the last attempt has an objection or an approval from this witness."""
         first, *later = self.present
         assert isinstance(first, log_entries.CaseStarted | log_entries.CaseRewound)
-        words = (one for one in later if isinstance(one, log_entries.StepObjected | log_entries.PaymentApproved))
-        return any((one.witness, one.attempt) == (witness, first.attempt) for one in words)
+        statements = (one for one in later if isinstance(one, log_entries.StepObjected | log_entries.PaymentApproved))
+        return any((one.witness, one.attempt) == (witness, first.attempt) for one in statements)
 
 
 @dataclass
@@ -74,8 +74,8 @@ class CaseIndex:
         index, self.size = self.size, self.size + 1
         try:
             entry = log_entries.entry_of(data)
-        except BrokenLog as fault:
-            return f"entry {index}: {fault.message}"
+        except BrokenLog as error:
+            return f"entry {index}: {error.message}"
         if isinstance(entry, log_entries.LogOpened | log_entries.TextPublished | log_entries.TextWithdrawn):
             self.texts.append(index)
         if isinstance(entry, log_entries.TextPublished):

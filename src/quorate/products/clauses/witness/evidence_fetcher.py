@@ -77,8 +77,8 @@ class Examiner:
         last = {one.step: one for one in case.entries.values() if isinstance(one, StepJudged) and one.allowed}
         if found := await self.objection(case, list(last.values())):
             return f"step {found[0].step}: {found[1]}"
-        files = await self._disclosed(asked)
-        report = await self._checked(case, files)
+        files = await self._fetch_private_files(asked)
+        report = await self._check_case(case, files)
         if report.outcome != "valid":
             return report.line
         if (report.owed, report.clause_digest) != (asked, case.start.clause):
@@ -114,7 +114,7 @@ class Examiner:
     async def is_settled(self, case: SeenCase, cover: CoverState) -> bool:
         """Return whether the ledger and the files prove that the case is owed nothing, whatever the agent claims."""
         clause, files = self._policy.clauses[case.start.clause], dict[str, bytes | None]()
-        report = await self._checked(case, files)
+        report = await self._check_case(case, files)
         if report.outcome != "valid" or not report.end:
             return False
         event = kept_event(clause, files[case.start.event] or b"")
@@ -156,18 +156,18 @@ class Examiner:
         policies = [read_policy(text.payload) for text in texts if text.payload_type == POLICY_TYPE]
         return [policy for policy in policies if not policy.shadow]
 
-    async def _disclosed(self, asked: PaymentAsked) -> dict[str, bytes | None]:
+    async def _fetch_private_files(self, asked: PaymentAsked) -> dict[str, bytes | None]:
         """Download the private files of a payment. They are held only in memory, and only during the check."""
         tools = self._client.proposer
         key = SealKey.generate(tools.draw)
-        wish = DisclosureWish(
+        request = DisclosureWish(
             log=self._policy.log_key, case=asked.case, attempt=asked.attempt, step=asked.step, seal_key=key.public
         )
-        sealed = await self._office.ask(witnesses.disclose, signed_testimony(wish, tools.draw_verifier.identity))
-        contents = msgspec.msgpack.decode(open_from(key, sealed, disclosure_context(wish)), type=list[bytes])
+        sealed = await self._office.ask(witnesses.disclose, signed_testimony(request, tools.draw_verifier.identity))
+        contents = msgspec.msgpack.decode(open_from(key, sealed, disclosure_context(request)), type=list[bytes])
         return {file_name(content): content for content in contents}
 
-    async def _checked(self, case: SeenCase, files: dict[str, bytes | None]) -> CaseCheck:
+    async def _check_case(self, case: SeenCase, files: dict[str, bytes | None]) -> CaseCheck:
         def fetched(name: str) -> bytes | None:
             if name not in files:
                 raise _NotFetched(name)

@@ -97,7 +97,7 @@ class WitnessContext:
     since_ms: int | None = None
 
 
-class _Elsewhere(NamedTuple):
+class _ExternalHead(NamedTuple):
     head: TreeHead
     shown: str
     found_in: str
@@ -132,14 +132,14 @@ class Witness:
         self._approver = Approver(tools.client, tools.store)
         self.is_consistent = False
         self._opened: LogOpened | None = None
-        self._anchor: list[_Elsewhere] = []
+        self._anchor: list[_ExternalHead] = []
         self._anchor_due_ms = self._cosigned_size = 0
         self._judged_up_to: dict[str, int] = {}
         self._checked: set[int] = set()
         self._refused: set[int] = set()
         self._answered: set[int] = set()
         self._pauses: dict[str, tuple[int, int]] = {}
-        self._told: dict[str, Deed] = {}
+        self._reported: dict[str, Deed] = {}
 
     async def run(self) -> None:
         """Run until cancelled. If the log forks, write the evidence to the directory `fork` and raise LogForked."""
@@ -149,16 +149,16 @@ class Witness:
             async with asyncio.TaskGroup() as duties:
                 duties.create_task(self._repeat(self._poll))
                 duties.create_task(self._repeat(self._pay))
-        except ExceptionGroup as faults:
-            raise faults.exceptions[0] from None
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
         finally:
             if fork := self.history.fork:
                 sides = {"fork/ours": fork.ours.encode(), "fork/theirs": fork.theirs.encode()}
                 self._tools.folder.write({**sides, "fork/proof.json": msgspec.json.encode(fork)})
 
-    async def _repeat(self, provider_resources: Callable[[], Awaitable[None]]) -> None:
+    async def _repeat(self, action: Callable[[], Awaitable[None]]) -> None:
         while True:
-            await provider_resources()
+            await action()
             await asyncio.sleep(POLL_S)
 
     # The log
@@ -179,7 +179,7 @@ class Witness:
         """Update the log's copy. Others' checkpoints are fetched first, so that an honest agent's is never older."""
         history, is_consistent = self.history, False
         try:
-            others = await self._elsewhere()
+            others = await self._fetch_external_heads()
             await history.follow(await self._office.checkpoint(), self._office.tile)
             while self._case_index.size < len(history):
                 if odd := self._case_index.take(history.entry(self._case_index.size)):
@@ -211,7 +211,7 @@ class Witness:
         binding = await self._office.file(first.binding) or b""
         return checked_opening(first, binding, self._policy.log_key, self._tools.client.parties.network)
 
-    async def _elsewhere(self) -> list[_Elsewhere]:
+    async def _fetch_external_heads(self) -> list[_ExternalHead]:
         """Collect checkpoints from other sources. The log's own key signs them, so the source need not be trusted."""
         notes, now_ms = dict(self._tools.peers()), self._tools.clock.monotonic_ms()
         if self._opened and (now_ms >= self._anchor_due_ms or not self.is_consistent):
@@ -222,12 +222,12 @@ class Witness:
         found = list(self._anchor)
         for found_in, note in notes.items():
             try:
-                found.append(_Elsewhere(checked_head(note, self._policy.log_key), note.decode(), found_in))
-            except BrokenLog as fault:
-                self._say(found_in, Deed("warning", "", f"{found_in}: {fault}"))
+                found.append(_ExternalHead(checked_head(note, self._policy.log_key), note.decode(), found_in))
+            except BrokenLog as error:
+                self._say(found_in, Deed("warning", "", f"{found_in}: {error}"))
         return found
 
-    async def _anchored(self, opened: LogOpened) -> list[_Elsewhere]:
+    async def _anchored(self, opened: LogOpened) -> list[_ExternalHead]:
         client, name = self._tools.client, logs.LogName(account_of(opened.owner).hex(), log_id(opened.key).hex())
         try:
             proof = await client.api.ask(logs.last_anchor, name)
@@ -235,7 +235,9 @@ class Witness:
             return []
         head = anchored_head(checked_anchor(proof, client.genesis, opened), opened.origin)
         return [
-            _Elsewhere(head, msgspec.json.encode(proof).decode(), "the ledger's anchor", is_before_rule(proof.anchored))
+            _ExternalHead(
+                head, msgspec.json.encode(proof).decode(), "the ledger's anchor", is_before_rule(proof.anchored)
+            )
         ]
 
     async def _cosign(self) -> None:
@@ -282,8 +284,8 @@ class Witness:
                         await self._approve(asked)
                     self._answered.add(index)
         for clause in self._policy.clauses.values() if self._policy.ends_covers else ():
-            if self.is_consistent and self._is_due(matter := f"end {clause.digest}"):
-                with self._trying(matter):
+            if self.is_consistent and self._is_due(task := f"end {clause.digest}"):
+                with self._trying(task):
                     await self._end_cover(clause)
 
     async def _end_cover(self, clause: Clause) -> None:
@@ -354,8 +356,8 @@ class Witness:
                     Deed("waits", name, f"case {first[:8]} requested a payment for the same `once_for` values first"),
                     AGAIN_MS_MAX,
                 )
-            if (lack := cover.due_micro(payout) - cover.balance_micro) > 0:
-                raise _NotNow(Deed("waits", name, f"the cover is short of {in_credits(lack)}"), AGAIN_MS_MAX)
+            if (short := cover.due_micro(payout) - cover.balance_micro) > 0:
+                raise _NotNow(Deed("waits", name, f"the cover is short of {in_credits(short)}"), AGAIN_MS_MAX)
             self.history.require_one()
         await self._approve(asked)
         return Deed("approved", name, f"{in_credits(asked.amount_micro)} to {clause.name_of(asked.to)}")
@@ -369,8 +371,8 @@ class Witness:
             if refusal := await self._examiner.refusal(case, asked, tools.clock.now_ms()):
                 return refusal
             for did in await replaced_among(tools.client, clause.authorities.dids):
-                said = f"the ledger has replaced the keys of {clause.name_of(did)}, an authority of {clause.id}"
-                self._say(f"keys {did}", Deed("warning", "", f"{said}; accept no new version on its signature"))
+                message = f"the ledger has replaced the keys of {clause.name_of(did)}, an authority of {clause.id}"
+                self._say(f"keys {did}", Deed("warning", "", f"{message}; accept no new version on its signature"))
             self._checked.add(index)
         if (free := unnamed_operators(clause)) and not self._is_excused(clause):
             if not await self._examiner.has_run_before_rule(case):
@@ -390,8 +392,8 @@ class Witness:
 
     async def _approve(self, asked: PaymentAsked) -> None:
         receipt, key = encode(await self._approver.approve(asked)), self._policy.log_key
-        said = Approving(log=key, case=asked.case, attempt=asked.attempt, step=asked.step, receipt=receipt)
-        await self._testify(witnesses.hand_in_approval, said)
+        statement = Approving(log=key, case=asked.case, attempt=asked.attempt, step=asked.step, receipt=receipt)
+        await self._testify(witnesses.hand_in_approval, statement)
 
     def _case(self, name: str) -> SeenCase:
         entries = {index: entry_of(self.history.entry(index)) for index in self._case_index.places[name]}
@@ -399,41 +401,41 @@ class Witness:
         assert isinstance(start, CaseStarted)
         return SeenCase(start, entries)
 
-    async def _testify(self, endpoint: Endpoint[bytes, Heard], said: Testimony) -> None:
-        await self._office.ask(endpoint, signed_testimony(said, self._identity))
+    async def _testify(self, endpoint: Endpoint[bytes, Heard], statement: Testimony) -> None:
+        await self._office.ask(endpoint, signed_testimony(statement, self._identity))
 
     # Retries
 
-    def _is_due(self, matter: str) -> bool:
-        return self._pauses.get(matter, (0, 0))[0] <= self._tools.clock.monotonic_ms()
+    def _is_due(self, task: str) -> bool:
+        return self._pauses.get(task, (0, 0))[0] <= self._tools.clock.monotonic_ms()
 
-    def _pause(self, matter: str, longest_ms: int) -> None:
+    def _pause(self, task: str, longest_ms: int) -> None:
         """Delay a retry with exponential backoff and jitter, so that witnesses do not keep colliding."""
-        pause_ms = min(longest_ms, 2 * self._pauses.get(matter, (0, AGAIN_MS // 2))[1])
+        pause_ms = min(longest_ms, 2 * self._pauses.get(task, (0, AGAIN_MS // 2))[1])
         drawn_ms = pause_ms * (128 + self._tools.client.proposer.draw(1)[0] // 2) // 256
-        self._pauses[matter] = (self._tools.clock.monotonic_ms() + drawn_ms, pause_ms)
+        self._pauses[task] = (self._tools.clock.monotonic_ms() + drawn_ms, pause_ms)
 
     @contextlib.contextmanager
-    def _trying(self, matter: str, case: str = "") -> Iterator[None]:
+    def _trying(self, task: str, case: str = "") -> Iterator[None]:
         """Report an error and schedule a retry. The agent controls the input, so only a proven fork is fatal."""
         try:
             yield
         except _NotNow as reason:
-            self._say(matter, reason.deed)
-            self._pause(matter, reason.longest_ms)
+            self._say(task, reason.deed)
+            self._pause(task, reason.longest_ms)
         except StateConflict:
-            self._pause(matter, CONFLICT_AGAIN_MS_MAX)
-        except Exception as fault:
+            self._pause(task, CONFLICT_AGAIN_MS_MAX)
+        except Exception as error:
             self.history.require_one()
-            said = str(fault) if isinstance(fault, QuorateError) else f"{type(fault).__name__}: {fault}"
-            self._say(matter, Deed("warning", case, said))
-            self._pause(matter, COSTLY_AGAIN_MS_MAX if isinstance(fault, JobError) else AGAIN_MS_MAX)
+            message = str(error) if isinstance(error, QuorateError) else f"{type(error).__name__}: {error}"
+            self._say(task, Deed("warning", case, message))
+            self._pause(task, COSTLY_AGAIN_MS_MAX if isinstance(error, JobError) else AGAIN_MS_MAX)
         else:
-            self._pauses.pop(matter, None)
+            self._pauses.pop(task, None)
 
-    def _say(self, matter: str, deed: Deed) -> None:
-        if self._told.get(matter) != deed:
-            self._told[matter] = deed
+    def _say(self, task: str, deed: Deed) -> None:
+        if self._reported.get(task) != deed:
+            self._reported[task] = deed
             text = "".join(character if character.isprintable() else "?" for character in deed.text[:500])
             self._tools.report(Deed(deed.kind, deed.case[:64], text))
 

@@ -33,9 +33,9 @@ class Fork(msgspec.Struct, frozen=True):
     proof: tuple[bytes, ...]
 
     def error(self) -> LogForked:
-        said = f"{self.found_in} shows different entries among the first {self.size:,} than this witness has seen"
+        message = f"{self.found_in} shows different entries among the first {self.size:,} than this witness has seen"
         return LogForked(
-            said, field="log", fix="share the evidence in the witness's directory `fork` with the other witnesses"
+            message, field="log", fix="share the evidence in the witness's directory `fork` with the other witnesses"
         )
 
 
@@ -76,15 +76,15 @@ class History:
             await self.compare(head, note.decode(), "the office's checkpoint")
             return []
         self.require_one()
-        news = await _fetched(fetch, old_size, head.size)
-        self._tree.extend(news)
+        added = await _fetch_entries(fetch, old_size, head.size)
+        self._tree.extend(added)
         try:
             if self._tree.root() == head.root:
-                rows = [Row(ENTRY, index.to_bytes(8), entry) for index, entry in enumerate(news, old_size)]
+                rows = [Row(ENTRY, index.to_bytes(8), entry) for index, entry in enumerate(added, old_size)]
                 await self._store.save([*rows, Row(STANDING, b"checkpoint", note)])
                 self.note = note
                 old_size = head.size
-                return news
+                return added
         finally:
             self._tree.truncate(old_size)
         raise await self._mismatch(head, note, fetch)
@@ -101,7 +101,7 @@ class History:
     async def _mismatch(self, head: TreeHead, note: bytes, fetch: FetchTile) -> LogForked | BrokenLog:
         """Download the whole log to tell a fork from data corrupted in transit, and return the matching error."""
         theirs = tiles.new_tree()
-        theirs.extend(await _fetched(fetch, 0, head.size))
+        theirs.extend(await _fetch_entries(fetch, 0, head.size))
         if theirs.root() != head.root or theirs.root(len(self)) == self._tree.root():
             return BrokenLog("the log entries do not match the signed checkpoint", field="log")
         return await self._forked(theirs, len(self), note.decode(), "the office's checkpoint")
@@ -112,7 +112,7 @@ class History:
         return self.fork.error()
 
 
-async def _fetched(fetch: FetchTile, start: int, stop: int) -> list[bytes]:
+async def _fetch_entries(fetch: FetchTile, start: int, stop: int) -> list[bytes]:
     entries: list[bytes] = []
     size_bytes = 0
     for place in tiles.places(tiles.ENTRIES, start, stop):

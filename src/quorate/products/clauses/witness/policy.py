@@ -68,11 +68,11 @@ class WitnessPolicy:
                     "the clause makes no payment, so it has no witnesses", field=clause.id, fix="omit this clause"
                 )
             if clause.on.kind == "after":
-                said = (
+                message = (
                     "the clause starts after another case, so the agent's owner could create two such cases for one "
                     "event"
                 )
-                raise BadText(said, field=clause.id, fix="pay in the clause that receives the signed event")
+                raise BadText(message, field=clause.id, fix="pay in the clause that receives the signed event")
             if (choice := office_choice(clause)) and not self.trusts_sealed:
                 fix = "ask for a version that pins and discloses its sealed inputs, or add --trust-sealed"
                 raise BadText(f"{choice}, so the agent's owner could choose the amount", field=clause.id, fix=fix)
@@ -91,8 +91,8 @@ def objection_to(
     policies, `theirs`. Facts from the clause override those that the agent reports."""
     if step.kind == "pay":
         return ""
-    said = asked.job if asked else {}
-    job = {name: said[name] if type(said.get(name)) is type(one) else one for name, one in SAMPLE["job"].items()}
+    sent = asked.job if asked else {}
+    job = {name: sent[name] if type(sent.get(name)) is type(one) else one for name, one in SAMPLE["job"].items()}
     job |= {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
     job |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose, "private": step.private}
     job |= {"here": False, "drawn_by_ledger": step.kind == "call"}
