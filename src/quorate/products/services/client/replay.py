@@ -22,13 +22,12 @@ from quorate.products.services.rules.slot_execution import ServiceProgram, put_e
 from quorate.products.services.runtime.runner_interface import AppRunner
 
 PRUNE_PIECES = 2048
-"""So many new pieces may lie in memory before those of earlier states are dropped."""
+"""The chunks of earlier states are dropped from memory after this many new chunks."""
 
 
 class ServiceReplay(NamedTuple):
-    """This machine has reached `head`, which the `operators` have signed. `state` is that after message `number`.
-
-    Up to that message, the members have `undone` so many. These were not run again, and their undo was believed."""
+    """The result of a replay. It reached `head`, which the `operators` have signed, and `state` is the state after
+    message `number`. `undone` counts the messages that the members rolled back, which were not rerun or verified."""
 
     number: int
     state: Digest
@@ -40,8 +39,7 @@ class ServiceReplay(NamedTuple):
 async def replay(
     members: ServiceMembers, runner: AppRunner, number: int, out: Path | None, progress: Callable[[int, int], None]
 ) -> ServiceReplay:
-    """Replays up to message `number`. If one member's history does not lead to the confirmed head, it tries the next
-    one's. Raises WrongResult if none does."""
+    """Replay up to message `number`. Raises WrongResult if no member's history leads to the confirmed head."""
     last = await members.confirmed(number, members.record.needed)
     program = ServiceProgram(members.key, runner, pieces := HeldPieces())
 
@@ -76,7 +74,7 @@ async def replay(
 
 
 async def _rerun_decided(program: ServiceProgram, head: ServiceHead, slot: MessageSlot, seat: ServiceSeat) -> None:
-    """Run the messages that a slot's decision keeps, and store their ends. Raise WrongResult if one ends otherwise."""
+    """Rerun the messages that a native slot kept, and store the results. Raise WrongResult if any of them differs."""
     if slot.decision is None:
         return
     if len(slot.decision.logs) != len(slot.messages) or count_undone(slot) not in (0, 1):
@@ -114,7 +112,7 @@ def _operators(members: ServiceMembers, last: ConfirmedAnswer) -> tuple[str, ...
 
 
 def prune(pieces: HeldPieces, head: ServiceHead) -> int:
-    """Drops what is not needed to go on from `head`. Returns how many pieces stay."""
+    """Drop the chunks that are not needed to continue from `head`, and return the number that remain."""
     for digest in pieces.keys() - set(walk_chunks(pieces, list_roots(head), pieces.has)) - HeldPieces().keys():
         del pieces[digest]
     return len(pieces)
@@ -128,7 +126,7 @@ def require_empty(out: Path) -> None:
 
 
 def write_folder(pieces: Pieces, folder: Digest, out: Path) -> None:
-    """`read_listing` refuses a name that would lead out of `out`."""
+    """Write a stored directory tree to `out`. `read_listing` rejects names that would escape from `out`."""
     try:
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
         for item in read_listing(pieces, folder):

@@ -1,4 +1,4 @@
-"""Makes a release the program of a service: the members get its pieces and try it, and then the owner orders it."""
+"""Deploys a release: the members receive its chunks and do a trial run, and then the owner orders them to switch."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from quorate.model.units import Digest
 from quorate.products.services.client.member_calls import ConfirmedAnswer, ServiceMembers, outcomes
 
 START_TRIES = 60
-"""A call waits ten seconds. A member that has never compiled the runtime needs many of them."""
+"""Each call waits ten seconds, and a member that has never compiled the runtime needs many calls."""
 TRIAL_POLLS = 240
 MEND = "correct the app and repeat the command; the service is unchanged"
 KEEP_DATA = "to keep the data, omit a --migrate that has already run, or pass a function that changes only what is new"
@@ -48,11 +48,11 @@ _CURES = {
 }
 TOLD_BYTES = 50_000_000
 LAST_MEMBER_S = 5.0
-"""So long the order waits for the last member. If that is later, it takes the pieces from the others."""
+"""How long to wait for the slowest member. After that, it has to fetch the chunks from the other members."""
 
 
 class BrokenApp(BadScript):
-    """The app does not start or fails its trial, so its fix is to correct the app."""
+    """The app does not start or fails its trial run, so the user must correct the app."""
 
 
 async def prepare(
@@ -63,8 +63,9 @@ async def prepare(
     *,
     needs_all: bool = False,
 ) -> None:
-    """Returns when enough members have started the release. `sent` hears of each upload. Raises BadScript if it does
-    not start, and NotServing. A release `needs_all` members if they were drawn without a look at its runtime."""
+    """Upload the release, and wait until enough members have started it. Raises BadScript or NotServing.
+    `sent` is called with each upload's size. Set `needs_all` if the members were not drawn for the release's runtime.
+    """
     record = members.record
     needed = len(record.seats) if needs_all else record.needed
     ready = 0
@@ -83,7 +84,7 @@ async def prepare(
 
 
 async def described(members: ServiceMembers, release: Digest | None) -> Release | None:
-    """A release without its files. It is None if no member gives it soon."""
+    """Fetch a release without its files. Return None if no member sends it in time."""
     if release is None:
         return None
 
@@ -101,7 +102,7 @@ async def described(members: ServiceMembers, release: Digest | None) -> Release 
 
 
 def dropped_options(old: Release, new: Release) -> list[str]:
-    """What the running version was given and the new one is not. A forgotten secret key would else go unnoticed."""
+    """Return the options that `old` has and `new` lacks, so that a forgotten secret key does not go unnoticed."""
     before, now = ({entry.partition("=")[0] for entry in one.environment} for one in (old, new))
     ticks = ["--every"] if old.every_ms and not new.every_ms else []
     has_lost_limit = new.upload_bytes == UPLOAD_BYTES_DEFAULT and old.upload_bytes not in (0, UPLOAD_BYTES_DEFAULT)
@@ -110,7 +111,7 @@ def dropped_options(old: Release, new: Release) -> list[str]:
 
 
 def upload_counter(progress: Callable[[str], None]) -> Callable[[int], None]:
-    """A `sent` that speaks only of large uploads."""
+    """Return a `sent` callback for `prepare` that reports progress only for large uploads."""
     total = 0
 
     def sent(size: int) -> None:
@@ -143,12 +144,12 @@ async def _prepared(
 
 
 async def _lacking(members: ServiceMembers, seat: ServiceSeat, release: Digest) -> tuple[Digest, ...]:
-    """Raises BadScript if this one member says that the app does not start."""
+    """Return the chunks that the member still lacks. Raises BadScript if it reports that the app does not start."""
     for _ in range(START_TRIES):
         try:
             answer = await members.insist(seat, AskPrepared(release), PiecesLacking, WebReply)
         except NoNetwork:
-            await members.ask(seat, AskHead(), HeadShown)  # a member that is only busy answers this
+            await members.ask(seat, AskHead(), HeadShown)  # succeeds if the member is busy rather than down
             continue
         if isinstance(answer, WebReply):
             raise BadScript(answer.body.decode(errors="replace").strip()[:LINE_CHARACTERS_MAX], field="target")
@@ -168,8 +169,9 @@ def _loads(pieces: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
 
 
 async def tried(members: ServiceMembers, ask: AskTrial) -> TrialShown:
-    """The first verdict that more members give than may lie. Their states can differ by a few messages, and so can
-    their words. Raises NotServing."""
+    """Return the first trial verdict that enough members report to include an honest one. Raises NotServing.
+    Only the verdicts are compared, because the members' states, and thus their reports, can differ slightly.
+    """
 
     async def shown_by(seat: ServiceSeat) -> TrialShown:
         for _ in range(TRIAL_POLLS):
@@ -191,7 +193,7 @@ async def tried(members: ServiceMembers, ask: AskTrial) -> TrialShown:
 
 
 def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None]) -> None:
-    """Raises BadScript. With `force`, a harm is only a warning."""
+    """Raise BadScript if the trial run failed or was harmful. With `force`, a harmful run only causes a warning."""
     lines = [printable(line) for line in shown.lines]
     why = lines[0] if lines else "the trial run of the new version failed"
     if shown.verdict == "failed":
@@ -208,14 +210,14 @@ def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None
 
 
 def require_taken(reply: WebReply) -> None:
-    """Raises BadScript if the reply to an order says that the release does not start."""
+    """Raise BadScript if the reply to a deployment order reports that the release does not start."""
     if reply.status == 422:
         raise BrokenApp(printable(reply.body.decode(errors="replace").strip()), field="target", fix=MEND)
 
 
 async def ordered(members: ServiceMembers, order: ServiceMessage, release: Digest) -> ConfirmedAnswer:
-    """The name of the order makes it count once, however many members hear it. Raises BadScript if the release does
-    not start, and StateConflict if another order was faster."""
+    """Send a deployment order, which takes effect once however many members receive it. Raises BadScript if the release
+    does not start, and StateConflict if another order was faster."""
 
     async def through(seat: ServiceSeat) -> tuple[ConfirmedAnswer, WebReply]:
         done = await members.ask(seat, AskOrdered(order), MessageDone)
@@ -233,7 +235,7 @@ async def ordered(members: ServiceMembers, order: ServiceMessage, release: Diges
             confirmed, reply = await members.in_turn(through)
             break
         except NoNetwork:
-            if not left or await members.missing():  # members that are only busy with a migration answer this
+            if not left or await members.missing():  # members that are busy with a migration still respond
                 raise
     require_taken(reply)
     if confirmed.head.release != release:
@@ -243,7 +245,7 @@ async def ordered(members: ServiceMembers, order: ServiceMessage, release: Diges
 
 
 async def start_log(members: ServiceMembers, confirmed: ConfirmedAnswer) -> bytes:
-    """What the app has printed when it took over. That has happened, so a silent member must not make it a failure."""
+    """Return the app's output at its start. Errors are ignored, because the deployment has already succeeded."""
     number = confirmed.answered.number
     with contextlib.suppress(QuorateError):
         (entry,) = await members.entries(number, confirmed)

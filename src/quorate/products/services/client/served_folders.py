@@ -1,4 +1,4 @@
-"""Reads from the source of a Python app which folders it hands out to everybody."""
+"""Finds the directories that a Python app serves publicly, by analysing its source."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _MAY_SERVE = re.compile("|".join((*_SETTINGS, "StaticFiles", "send_from_director
 
 
 def served_folders(path: str, source: bytes, note: Callable[[str], None]) -> Iterator[str]:
-    """How the paths of their files begin. `note` gets those that cannot be checked, or do not travel."""
+    """Yield the path prefix of each served directory. Report any that cannot be checked or are not uploaded."""
     with suppress(SyntaxError, ValueError, RecursionError):  # such a file does not run either
         nodes = list(ast.walk(ast.parse(source))) if _MAY_SERVE.search(source) else []
         values = {ast.unparse(one.targets[0]): one.value for one in nodes if isinstance(one, ast.Assign)}
@@ -40,7 +40,7 @@ def served_folders(path: str, source: bytes, note: Callable[[str], None]) -> Ite
 
 def _uses(node: ast.AST) -> list[tuple[str, ast.expr]]:
     match node:
-        case ast.Assign([ast.Name("STATIC_ROOT")], ast.Constant("")):  # it stands for none
+        case ast.Assign([ast.Name("STATIC_ROOT")], ast.Constant("")):  # an empty string means "not set"
             return []
         case ast.keyword(how, value) | ast.Assign([ast.Name(how) | ast.Attribute(attr=how)], value) if how in _SETTINGS:
             return [(str(how), one) for one in getattr(value, "elts", [value])]
@@ -53,7 +53,7 @@ def _uses(node: ast.AST) -> list[tuple[str, ast.expr]]:
 
 
 def _path(node: ast.expr, values: Mapping[str, ast.expr]) -> str:
-    """Raises LookupError if only a run could tell."""
+    """Evaluate a path expression statically. Raises LookupError if the value is known only at run time."""
     match node:
         case ast.Constant(str(text)):
             return text

@@ -1,7 +1,7 @@
-"""`client.services`: puts services up, pays for them, and reads what they have done.
+"""`client.services`: deploys services, pays for them, and reads their logs.
 
-The key of a service follows from the owner's vault and the nonce in its record. So the client keeps no file for it, and
-each step can be repeated: what is done already stands on the ledger, or in the head that the members confirm.
+A service's key is derived from the owner's vault and the nonce in its record, so the client stores no key file. Every
+step can be repeated, because progress is recorded on the ledger or in the head that the members confirm.
 """
 
 from __future__ import annotations
@@ -69,18 +69,18 @@ if TYPE_CHECKING:
 PERMIT_MS = 3_600_000
 OPENING_MICRO = MicroCredits(1)
 DRAWS_MAX = 16
-"""If one of four providers lives, 99 of 100 tries find it."""
+"""If one provider in four is up, this many draws find it with a probability of 99 %."""
 FOLLOW_S = 0.5
 NOTES_S, NOTES_EVERY = 1, 8
 LINES_AT_ONCE = 1_000
 
 
 def _silent(*told: object) -> None:
-    """For a caller who wants no progress."""
+    """Discard a progress report."""
 
 
 def _local_runner() -> AppRunner:
-    from quorate.products.services.runtime.workers import local_runner  # only a replay needs the engine
+    from quorate.products.services.runtime.workers import local_runner  # slow to import
 
     return local_runner()
 
@@ -185,7 +185,7 @@ class Services:
             raise errors.NameTaken(
                 f"service {name} belongs to another account", field="name", fix="choose another name"
             )
-        wish.require_fit(record, () if app.release.is_native else app.needs)  # else the members say what they lack
+        wish.require_fit(record, () if app.release.is_native else app.needs)  # members check native needs
         named = {one.operator for one in nodes if one.id in (wish.gateways or ())}
         for operator in sorted(named.intersection(seat.operator for seat in record.seats)):
             progress(f"{operator} runs both a gateway and a member, so it could alter and resend visitors' requests")
@@ -223,7 +223,7 @@ class Services:
         try:
             head = before if before.release == release else await self._ordered(members, before, release, progress)
         except errors.BadScript:
-            if is_new:  # a native start may pass each member's trial, and still give different results
+            if is_new:  # a native app may pass each member's trial run, yet start with different results
                 await self._changed(record, status="ended")
             raise
         return self._serving(record, head, app.release)._replace(is_new_version=head.version > before.version)
@@ -256,7 +256,7 @@ class Services:
         except errors.UnknownContract:
             return ServicePast()
         if record.owner != self._draw_verifier.identity.node_id:
-            return ServicePast()  # `serve` refuses it
+            return ServicePast()  # `serve` rejects another account's service later
         members = self._members(record)
         await asyncio.gather(*map(members.give_key, record.seats))
         return await past_of(await members.head(), lambda release: rollout.described(members, release))
@@ -289,7 +289,7 @@ class Services:
         return await self._changed(record, amount, terms, "running") if is_due else record
 
     def _require_open(self, record: ServiceRecord, head: ServiceHead) -> None:
-        """A service that refuses visitors also refuses a new version."""
+        """Raise an error if the service is halted, because it would then reject a new version too."""
         if reason := describe_halt(record, head, self._now_ms()):
             if record.status != "running":
                 raise errors.NotServing(reason, field="service", fix=f"run quorate service start {record.name}")
@@ -305,12 +305,12 @@ class Services:
     async def _drawn(
         self, name: str, app: PackedRelease, wish: HostingWish, progress: Callable[[str], None]
     ) -> ServiceRecord:
-        """A new service whose members answer. The ledger draws from offers, which outlive a dead provider for hours,
-        and it replaces no member before the others have begun. So a draw with too many silent ones is given up."""
+        """Open a service, and repeat the draw while too many of its members do not respond. Offers outlive a crashed
+        provider by hours, and the ledger replaces no member until the others have started."""
         silent: dict[NodeId, str] = {}
         for _ in range(DRAWS_MAX):
             record = await self._opened(name, app, wish, nonce := self._draw(DIGEST_BYTES))
-            if record.nonce != nonce:  # only of one that was opened just now is it sure that it has no state
+            if record.nonce != nonce:  # the service already existed and may have state, so keep it
                 return record
             if sum(seat.member in silent for seat in record.seats) <= record.liars_max:
                 if not (lacking := await self._members(record).missing()):
@@ -329,12 +329,12 @@ class Services:
         )
 
     async def _opened(self, name: str, app: PackedRelease, wish: HostingWish, nonce: bytes) -> ServiceRecord:
-        """With one micro-credit: the prices are known only when the ledger has drawn the members."""
+        """Open the service with one micro-credit, since the prices are known only after the members are drawn."""
         network = self._draw_verifier.network
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
         terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
         opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
-        with contextlib.suppress(errors.NameTaken):  # perhaps by an earlier try of this user, which was interrupted
+        with contextlib.suppress(errors.NameTaken):  # an interrupted earlier attempt may have opened it
             await self._api.ask(endpoints.post_service, order_of(self._draw_verifier, opening))
         return await self.record(name)
 
@@ -390,7 +390,7 @@ class Services:
 
     async def standings(self) -> tuple[ServiceStanding, ...]:
         """Return for each of your services whether it is running now; see `standing`."""
-        places = asyncio.Semaphore(CONNECTIONS_MAX // SEATS_MAX)  # a call that waits for a connection looks unanswered
+        places = asyncio.Semaphore(CONNECTIONS_MAX // SEATS_MAX)  # a queued call would time out
 
         async def of(record: ServiceRecord) -> ServiceStanding:
             async with places:
@@ -407,7 +407,7 @@ class Services:
         if halt := halt_on_ledger(record, self._now_ms()):
             return ServiceStanding(record, halt)
         try:
-            # A call may give the key to a seat, so the seats must be those that the ledger proves.
+            # A call may send the service key to a member, so use only a record that the ledger has proved.
             members = self._members(await self.record(record.name))
         except (errors.UserError, errors.WorldError):
             return ServiceStanding(record, "unknown")
@@ -692,7 +692,7 @@ class Services:
 def _fit_edition(
     app: PackedRelease, past: ServicePast, asked: int | None, newest: int, note: Callable[[str], None]
 ) -> PackedRelease:
-    """Return a Python app in the edition that its service or its owner demands. Raises a UserError."""
+    """Return a Python app in the edition that its service or its owner requires. Raises a UserError."""
     from quorate.products.services.client.release_builder import in_edition  # slow to import
 
     choice = getattr(app, "choice", None)
@@ -701,7 +701,7 @@ def _fit_edition(
         asked = asked or NATIVE_EDITION
     edition = past.fixed_edition(asked, newest) or app.release.app_edition
     if choice and asked is None and past.edition is None and newest > 1:
-        return app  # if the network cannot run it, the fallback says why
+        return app  # if the network cannot run edition 3, the fallback reports why
     if choice and asked is None and past.edition not in (None, NATIVE_EDITION):
         note(f"the service stays on edition {edition}, although {choice.reason}; to move it, pass --edition 3")
     app = in_edition(app, edition if asked or edition == NATIVE_EDITION else min(edition, app.release.app_edition))
@@ -710,7 +710,7 @@ def _fit_edition(
 
 
 async def _require_message(members: ServiceMembers, number: int) -> int:
-    """Returns how many there are."""
+    """Raise InvalidField unless message `number` exists. Return the number of messages."""
     if not 0 <= number < (count := await members.count()):
         said, fix = (
             f"{members.record.name} has no message {number}",
@@ -725,7 +725,7 @@ def _by_time(messages: list[MessageLine], reads: list[MessageLine]) -> tuple[Mes
 
 
 async def _read_lines(members: ServiceMembers) -> list[MessageLine]:
-    """Only the member that ran a read knows of it. So nobody confirms these lines, and a slow member is left out."""
+    """Fetch the log lines of reads. Each comes unconfirmed from the member that ran it; slow members are skipped."""
     answers, _ = await members.ask_everyone(AskReadNotes(), ReadNotes, NOTES_S)
     return lines_of_reads(note for answer in answers.values() for note in answer.notes)
 

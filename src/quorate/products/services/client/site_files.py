@@ -1,4 +1,4 @@
-"""Decides what everybody may read: which folder of a project is its site, and which files must not become public."""
+"""Decides which directory of a project is its static site, and which files must not become public."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _NODE_SERVER = re.compile(
     rb"""(?:express|fastify|koa|hono|https?|ws|pg|mysql2?|mongoose|mongodb|sqlite3|dotenv|nodemailer|stripe)["'/]"""
     rb"|^(?:export default|module\.exports ?=)[\w ]{0,60}\(req(?:uest)?, ?res|^exports\.handler ?="
 )
-# Each begins with fixed letters, which makes the search fast. Keys that are meant for browsers are not among them.
+# Each pattern begins with a literal, which makes the search fast. API keys meant for browsers are not listed.
 _TOKENS = (
     PRIVATE_KEY,
     rb"AKIA(?<![\w+/]AKIA)(?![A-Z2-7]{9}EXAMPLE)[A-Z2-7]{16}(?![\w+/])",
@@ -67,7 +67,7 @@ _TRANSLATION = re.compile(r"(^|/)(locales?|i18n|langs?|translations)/")
 
 
 def site_folder(folder: Path, note: Callable[[str], None]) -> Path:
-    """The folder itself, or the build of a project whose sources no browser can run."""
+    """Return the directory to serve: `folder`, or its build output if the sources need a bundler."""
     if not (folder / "package.json").is_file():
         return folder
     if (folder / INDEX).is_file() and not _needs_bundler(folder):
@@ -91,7 +91,7 @@ def _needs_bundler(folder: Path) -> bool:
 
 
 def with_base_path(files: dict[str, bytes], note: Callable[[str], None]) -> dict[str, bytes]:
-    """A build for GitHub Pages looks for its files under /REPOSITORY/, so they are there too. That adds no data."""
+    """Also serve a GitHub Pages build under /REPOSITORY/, where it expects its files. The copies use no storage."""
     taken = {path.partition("/")[0] for path in files}
     for script in _missing_scripts(files):
         base, _, inner = script.partition("/")
@@ -107,7 +107,7 @@ def _missing_scripts(files: Mapping[str, bytes]) -> list[str]:
 
 
 def site_warnings(files: Mapping[str, bytes]) -> Iterator[str]:
-    """Why the site may not look as it does elsewhere."""
+    """Yield warnings about why the site may look different than on other hosts."""
     if INDEX not in files:
         yield f"the site has no top-level {INDEX}, so / is not found"
     if missing := [f"/{path}" for path in _missing_scripts(files)]:
@@ -119,8 +119,8 @@ def site_warnings(files: Mapping[str, bytes]) -> Iterator[str]:
 def publishable(
     files: Mapping[str, bytes], public: Sequence[str], note: Callable[[str], None], *, is_site: bool
 ) -> dict[str, bytes]:
-    """The files without source maps, which no page needs. Raises InvalidField if visitors could read other source, or
-    a secret. `public` has the paths, folders and patterns that the user wants to show anyway."""
+    """Return the files without source maps. Raises InvalidField if visitors could read other source code or a secret.
+    `public` lists the paths, directories and patterns that the user wants to expose anyway."""
     for pattern in public:
         if not any(_matches(path, pattern) for path in files):
             fix = "pass a path inside the served directory; upload an excluded file with --file"
@@ -155,7 +155,7 @@ def publishable(
 
 
 def shows_its_python(folder: Path, public: Sequence[str]) -> bool:
-    """Whether the Python files beside a first page are examples to read, and no app to run."""
+    """Return whether the Python files next to index.html are public examples rather than an app to run."""
     names = {one.name for one in folder.glob("*.py")} if os.path.isfile(folder / INDEX) else set()
     is_shown = all(any(_matches(name, pattern) for pattern in public) for name in names)
     return bool(names) and is_shown and names.isdisjoint(("app.py", "manage.py", *USUAL_FILES))
@@ -167,7 +167,7 @@ def _matches(path: str, pattern: str) -> bool:
 
 
 def _static_files(files: Mapping[str, bytes], note: Callable[[str], None]) -> list[str]:
-    """What frameworks hand out with no view: each static/, and the folders that the source names in its place."""
+    """Return the files that frameworks serve directly: those in static/, and in directories that the source names."""
     own = [path for path in files if not path.startswith(PACKAGES)]
     starts = tuple(start for path in own if path.endswith(".py") for start in served_folders(path, files[path], note))
     return [path for path in own if "/static/" in f"/{path}" or path.startswith(starts)]
@@ -187,13 +187,13 @@ def _is_source(path: str, content: bytes) -> bool:
     content = _without_bom(content)
     if path.endswith((".js", ".mjs", ".cjs")):
         return b"\n//# sourceMappingURL=data:" in content or bool(_NODE_SERVER.search(content[:8192]))
-    if path.endswith("ts") and not _is_text(content):  # a segment of a video
+    if path.endswith("ts") and not _is_text(content):  # .ts is also a video format
         return False
     return bool(_SOURCE.fullmatch(posixpath.basename(path))) or content.startswith((b"#!/", b"<?php"))
 
 
 def _has_secret(path: str, content: bytes) -> bool:
-    if not _TRANSLATION.search(path):  # the texts of a login form are often in auth.json
+    if not _TRANSLATION.search(path):  # a translated login form is often in auth.json
         is_settings = _SETTINGS.fullmatch(posixpath.basename(path)) and not has_content_hash(path)
         is_media = media_type(path) and not path.endswith((".txt", ".json", ".csv"))
         is_in_secrets = "/secrets/" in f"/{path}" and not is_media

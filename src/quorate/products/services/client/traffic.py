@@ -25,8 +25,8 @@ STATIC_SITE = "gateways serve a static site from their caches, so its members ca
 
 
 class TrafficPeriod(msgspec.Struct, frozen=True):
-    """The requests of visitors from `start_ms` on. `errors` had a status of 500 or more, and include the `undone`
-    messages. The latency is the time from the arrival of a request at a member until its response is ready."""
+    """Statistics of visitors' requests from `start_ms` on. `errors` counts statuses of 500 or more, and rolled-back
+    (`undone`) messages. Latency is measured from a request's arrival at a member until its response is ready."""
 
     start_ms: int
     requests: int
@@ -39,8 +39,8 @@ class TrafficPeriod(msgspec.Struct, frozen=True):
 
 
 class ServiceTraffic(msgspec.Struct, frozen=True):
-    """The last hour as a `total`, and as one of the `periods` for each minute. `silent` and `restarted` name operators
-    whose reads are missing. `notes` say that in words, or say why there is no `total`."""
+    """The last hour's statistics, as a `total` and per minute in `periods`. `silent` and `restarted` list operators
+    whose reads are missing. `notes` explains these gaps, or why there is no `total`."""
 
     total: TrafficPeriod | None = None
     periods: tuple[TrafficPeriod, ...] = ()
