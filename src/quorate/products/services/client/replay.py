@@ -46,19 +46,19 @@ async def replay(
     async def told_by(seat: ServiceSeat) -> tuple[Digest, int]:
         head, kept = build_first_head(members.record.service), len(pieces)
         undone = 0
-        async for told in members.history(seat, 0):
+        async for entry in members.history(seat, 0):
             if len(pieces) > kept + PRUNE_PIECES:
                 kept = prune(pieces, head)
-            await _fetch_orders(members, seat, told.slot, pieces)
-            await _rerun_decided(program, head, told.slot, seat)
-            own = await program.apply(head, told.slot)
-            if told.slot.before != compute_milestone(head).head or own.head != told.head:
-                raise _differs(seat, told.slot.number)
+            await _fetch_orders(members, seat, entry.slot, pieces)
+            await _rerun_decided(program, head, entry.slot, seat)
+            own = await program.apply(head, entry.slot)
+            if entry.slot.before != compute_milestone(head).head or own.head != entry.head:
+                raise _mismatch_error(seat, entry.slot.number)
             head = own.head
-            undone += count_undone(told.slot) if head.count <= number + 1 else 0
+            undone += count_undone(entry.slot) if head.count <= number + 1 else 0
             progress(min(head.count, number + 1), number + 1)
             if head == last.head:
-                return own.outcomes[number - told.slot.number].state, undone
+                return own.outcomes[number - entry.slot.number].state, undone
             if head.count > number:
                 break
         raise WrongResult(
@@ -78,7 +78,7 @@ async def _rerun_decided(program: ServiceProgram, head: ServiceHead, slot: Messa
     if slot.decision is None:
         return
     if len(slot.decision.logs) != len(slot.messages) or count_undone(slot) not in (0, 1):
-        raise _differs(seat, slot.number)
+        raise _mismatch_error(seat, slot.number)
     recorded = slot.decision.ends
     ends = await program.run_draft(head, replace(slot, messages=slot.messages[: len(recorded)]))
     for number, (end, digest) in enumerate(zip(ends, recorded, strict=True), slot.number):
@@ -101,9 +101,9 @@ async def _fetch_orders(members: ServiceMembers, seat: ServiceSeat, slot: Messag
             await members.fetch_tree(seat, build_body_branch(body), pieces, "upload")
 
 
-def _differs(seat: ServiceSeat, number: int) -> WrongResult:
-    said = f"from message {number} on, this machine computes a different result than {seat.operator} recorded"
-    return WrongResult(said, field="history", fix="compare your version of Quorate with that of the members")
+def _mismatch_error(seat: ServiceSeat, number: int) -> WrongResult:
+    text = f"from message {number} on, this machine computes a different result than {seat.operator} recorded"
+    return WrongResult(text, field="history", fix="compare your version of Quorate with that of the members")
 
 
 def _operators(members: ServiceMembers, last: ConfirmedAnswer) -> tuple[str, ...]:
@@ -135,5 +135,5 @@ def write_folder(pieces: Pieces, folder: Digest, out: Path) -> None:
                 continue
             with (out / item.name).open("xb") as file:
                 file.writelines(read_file(pieces, build_item_branch(item)))
-    except OSError as fault:
-        raise InvalidField(f"{out}: {fault.strerror}", field="out", fix="pass a writable directory to --out") from None
+    except OSError as error:
+        raise InvalidField(f"{out}: {error.strerror}", field="out", fix="pass a writable directory to --out") from None

@@ -41,7 +41,7 @@ START_TRIES = 60
 TRIAL_POLLS = 240
 MEND = "correct the app and repeat the command; the service is unchanged"
 KEEP_DATA = "to keep the data, omit a --migrate that has already run, or pass a function that changes only what is new"
-_CURES = {
+_FIXES = {
     "GET ": "correct the app, or update the data with --migrate",
     "the rows could not": "increase --fuel",
     "it drops the table": "keep the table, or pass --file to upload the database that was shipped before",
@@ -69,18 +69,18 @@ async def prepare(
     record = members.record
     needed = len(record.seats) if needs_all else record.needed
     ready = 0
-    faults = list[QuorateError]()
-    async with members.at_once(partial(_prepared, members, release, pieces, sent)) as tasks:
-        async for _ in outcomes(tasks, faults):
+    errors = list[QuorateError]()
+    async with members.at_once(partial(_upload, members, release, pieces, sent)) as tasks:
+        async for _ in outcomes(tasks, errors):
             if (ready := ready + 1) >= needed:
                 await asyncio.wait(tasks, timeout=LAST_MEMBER_S)
                 return
-    said = [fault.message for fault in faults if isinstance(fault, BadScript)]
-    if believed := next((one for one in said if said.count(one) > record.liars_max), ""):
+    reasons = [error.message for error in errors if isinstance(error, BadScript)]
+    if believed := next((one for one in reasons if reasons.count(one) > record.liars_max), ""):
         raise BrokenApp(
             believed, field="target", fix="correct the app; quorate serve --here tests each saved change locally"
         )
-    raise members.too_few("have started this version", ready, needed, faults)
+    raise members.too_few("have started this version", ready, needed, errors)
 
 
 async def described(members: ServiceMembers, release: Digest | None) -> Release | None:
@@ -122,7 +122,7 @@ def upload_counter(progress: Callable[[str], None]) -> Callable[[int], None]:
     return sent
 
 
-async def _prepared(
+async def _upload(
     members: ServiceMembers,
     release: Digest,
     pieces: Mapping[Digest, bytes],
@@ -130,7 +130,7 @@ async def _prepared(
     seat: ServiceSeat,
 ) -> None:
     given = set[Digest]()
-    while wanted := await _lacking(members, seat, release):
+    while wanted := await _fetch_missing(members, seat, release):
         if not given.isdisjoint(wanted) or not pieces.keys() >= set(wanted):
             raise WrongResult(
                 f"{seat.operator} requested chunks that it should already have while the service's new version was "
@@ -138,12 +138,12 @@ async def _prepared(
                 field="member",
             )
         given.update(wanted)
-        for load in _loads(pieces[digest] for digest in dict.fromkeys(wanted)):
+        for load in _make_batches(pieces[digest] for digest in dict.fromkeys(wanted)):
             await members.ask(seat, PiecesGiven(load), PiecesLacking)
             sent(sum(map(len, load)))
 
 
-async def _lacking(members: ServiceMembers, seat: ServiceSeat, release: Digest) -> tuple[Digest, ...]:
+async def _fetch_missing(members: ServiceMembers, seat: ServiceSeat, release: Digest) -> tuple[Digest, ...]:
     """Return the chunks that the member still lacks. Raises BadScript if it reports that the app does not start."""
     for _ in range(START_TRIES):
         try:
@@ -157,7 +157,7 @@ async def _lacking(members: ServiceMembers, seat: ServiceSeat, release: Digest) 
     raise NoNetwork(f"{seat.operator} is still starting the new version", field="member")
 
 
-def _loads(pieces: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
+def _make_batches(pieces: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
     load, size = list[bytes](), 0
     for piece in pieces:
         if load and (size + len(piece) > CALL_BYTES_MAX or len(load) == CALL_PIECES_MAX):
@@ -180,15 +180,15 @@ async def tried(members: ServiceMembers, ask: AskTrial) -> TrialShown:
         raise NoNetwork(f"{seat.operator} is still testing the new version", field="member")
 
     enough = members.record.liars_max + 1
-    said = defaultdict[str, list[TrialShown]](list)
-    faults = list[QuorateError]()
+    votes = defaultdict[str, list[TrialShown]](list)
+    errors = list[QuorateError]()
     async with members.at_once(shown_by) as tasks:
-        async for shown in outcomes(tasks, faults):
-            (alike := said[shown.verdict]).append(shown)
+        async for shown in outcomes(tasks, errors):
+            (alike := votes[shown.verdict]).append(shown)
             if len(alike) >= enough:
                 return max(alike, key=lambda one: len(one.lines))
     raise members.too_few(
-        "agree on the result of the trial run", max(map(len, said.values()), default=0), enough, faults
+        "agree on the result of the trial run", max(map(len, votes.values()), default=0), enough, errors
     )
 
 
@@ -199,11 +199,11 @@ def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None
     if shown.verdict == "failed":
         raise BrokenApp(why, field="target", fix=MEND)
     if shown.verdict == "harmful" and not force:
-        cure = next((cure for start, cure in _CURES.items() if why.startswith(start)), KEEP_DATA)
+        fix = next((fix for start, fix in _FIXES.items() if why.startswith(start)), KEEP_DATA)
         raise BadScript(
             f"the new version failed its trial on a copy of the state: {why}",
             field="target",
-            fix=f"{cure}; or pass --force to deploy it anyway",
+            fix=f"{fix}; or pass --force to deploy it anyway",
         )
     for line in lines:
         warn(f"warning: {line}")
@@ -239,8 +239,8 @@ async def ordered(members: ServiceMembers, order: ServiceMessage, release: Diges
                 raise
     require_taken(reply)
     if confirmed.head.release != release:
-        said = f"somebody else deployed version {confirmed.head.version} at the same time"
-        raise StateConflict(said, field="service", fix="check quorate service logs, then try again")
+        text = f"somebody else deployed version {confirmed.head.version} at the same time"
+        raise StateConflict(text, field="service", fix="check quorate service logs, then try again")
     return confirmed
 
 

@@ -27,7 +27,7 @@ def served_folders(path: str, source: bytes, note: Callable[[str], None]) -> Ite
             said = printable(f"{path} publicly serves {(written := ast.unparse(node))[:80]}")
             base = here if how in ("static_folder", "send_from_directory") else _TOP
             try:
-                folder = posixpath.normpath(posixpath.join(base, _path(node, values))) + "/"
+                folder = posixpath.normpath(posixpath.join(base, _eval_path(node, values))) + "/"
             except (LookupError, RecursionError):
                 if not written.endswith(("None", *_SETTINGS)):
                     note(f"{said}, which is computed at run time, so it was not checked for source code and secrets")
@@ -52,17 +52,17 @@ def _uses(node: ast.AST) -> list[tuple[str, ast.expr]]:
     return []
 
 
-def _path(node: ast.expr, values: Mapping[str, ast.expr]) -> str:
+def _eval_path(node: ast.expr, values: Mapping[str, ast.expr]) -> str:
     """Evaluate a path expression statically. Raises LookupError if the value is known only at run time."""
     match node:
         case ast.Constant(str(text)):
             return text
         case ast.BinOp(left, ast.Div(), right):
-            return posixpath.join(_path(left, values), _path(right, values))
+            return posixpath.join(_eval_path(left, values), _eval_path(right, values))
         case ast.Attribute(inner, "parent") | ast.Call(ast.Attribute(attr="dirname"), [inner]):
-            return posixpath.dirname(_path(inner, values))
+            return posixpath.dirname(_eval_path(inner, values))
         case ast.Call(ast.Attribute(inner, "resolve")):
-            return _path(inner, values)
+            return _eval_path(inner, values)
         case ast.Call(ast.Attribute(attr="join" | "abspath" | "realpath") | ast.Name("Path" | "str"), parts):
-            return posixpath.join("", *(_path(one, values) for one in parts))
-    return _path(values[ast.unparse(node)], values)
+            return posixpath.join("", *(_eval_path(one, values) for one in parts))
+    return _eval_path(values[ast.unparse(node)], values)

@@ -75,7 +75,7 @@ NOTES_S, NOTES_EVERY = 1, 8
 LINES_AT_ONCE = 1_000
 
 
-def _silent(*told: object) -> None:
+def _silent(*args: object) -> None:
     """Discard a progress report."""
 
 
@@ -161,7 +161,7 @@ class Services:
         self,
         app: PackedRelease,
         name: str,
-        wish: HostingWish,
+        opts: HostingWish,
         progress: Callable[[str], None],
         *,
         force: bool,
@@ -170,8 +170,8 @@ class Services:
         """Deploy the app in the edition that it has. A new service is opened only after the start on this machine."""
         from quorate.products.services.client.local_start import require_start  # slow to import
 
-        nodes = await self._api.ask(admission.members, None) if wish.gateways else []
-        wish = wish.with_gateway_ids(nodes)
+        nodes = await self._api.ask(admission.members, None) if opts.gateways else []
+        opts = opts.with_gateway_ids(nodes)
         protocol = (await self._api.ask(overview.node_state, None)).protocol
         require_upload_limit(app.release, protocol)
         add_limit = partial(add_default_limit, has_default_memory=getattr(app, "has_default_memory", False))
@@ -180,13 +180,13 @@ class Services:
             known = await self.record(name)
         if starts_here:
             await require_start(self.runner, app.release, app.pieces, progress, is_new=known is None)
-        record = known or await self._drawn(name, app, wish, progress)
+        record = known or await self._draw_members(name, app, opts, progress)
         if record.owner != self._draw_verifier.identity.node_id:
             raise errors.NameTaken(
                 f"service {name} belongs to another account", field="name", fix="choose another name"
             )
-        wish.require_fit(record, () if app.release.is_native else app.needs)  # members check native needs
-        named = {one.operator for one in nodes if one.id in (wish.gateways or ())}
+        opts.require_fit(record, () if app.release.is_native else app.needs)  # members check native needs
+        named = {one.operator for one in nodes if one.id in (opts.gateways or ())}
         for operator in sorted(named.intersection(seat.operator for seat in record.seats)):
             progress(f"{operator} runs both a gateway and a member, so it could alter and resend visitors' requests")
         members = self._members(record)
@@ -200,7 +200,7 @@ class Services:
         release = store(app.release)
         is_new = not before.version and not record.start.count
         try:
-            record = await self._funded(record, replace(wish, days=1) if is_new else wish, is_new=is_new)
+            record = await self._fund(record, replace(opts, days=1) if is_new else opts, is_new=is_new)
             if before.release != release:
                 self._require_open(record, before)
                 old = await rollout.described(members, before.release)
@@ -210,21 +210,21 @@ class Services:
                 is_move = not (set(app.needs) <= set(record.needs) or (old and old.is_native))
                 await rollout.prepare(members, release, app.pieces, rollout.upload_counter(progress), needs_all=is_move)
                 if app.release.kind != "site":
-                    await self._try(members, before, release, progress, force=force)
+                    await self._run_trial(members, before, release, progress, force=force)
                 elif old and old.kind != "site":
                     progress("warning: a static site is replacing an app; the app's state is kept for a rollback")
                 if app.release.migrate and release == before.former:
                     progress("the migration of this program has already run, and does not run again")
-            record = await self._funded(record, wish, is_new=is_new)
+            record = await self._fund(record, opts, is_new=is_new)
         except errors.UserError:
             if is_new:
-                await self._changed(record, status="ended")
+                await self._change(record, status="ended")
             raise
         try:
             head = before if before.release == release else await self._ordered(members, before, release, progress)
         except errors.BadScript:
             if is_new:  # a native app may pass each member's trial run, yet start with different results
-                await self._changed(record, status="ended")
+                await self._change(record, status="ended")
             raise
         return self._serving(record, head, app.release)._replace(is_new_version=head.version > before.version)
 
@@ -261,16 +261,16 @@ class Services:
         await asyncio.gather(*map(members.give_key, record.seats))
         return await past_of(await members.head(), lambda release: rollout.described(members, release))
 
-    async def _try(
+    async def _run_trial(
         self, members: ServiceMembers, head: ServiceHead, release: Digest, warn: Callable[[str], None], *, force: bool
     ) -> None:
         if await self.edition() > 1:
             try:
                 shown = await rollout.tried(members, AskTrial(release, self._draw(DIGEST_BYTES)))
-            except errors.NotServing as fault:
+            except errors.NotServing as error:
                 if not force:
                     raise
-                warn(f"warning: continuing without a trial run: {fault.message}")
+                warn(f"warning: continuing without a trial run: {error.message}")
                 return
             rollout.require_passed(shown, force=force, warn=warn)
         elif head.state_bytes:
@@ -283,10 +283,10 @@ class Services:
         halted = describe_halt(record, head, self._now_ms())
         return Serving(record, head, halted=halted, label=release.label if release else "")
 
-    async def _funded(self, record: ServiceRecord, wish: HostingWish, *, is_new: bool) -> ServiceRecord:
-        terms, amount = wish.change_of(record, is_new=is_new)
+    async def _fund(self, record: ServiceRecord, opts: HostingWish, *, is_new: bool) -> ServiceRecord:
+        terms, amount = opts.change_of(record, is_new=is_new)
         is_due = amount or terms != record.terms or record.status != "running"
-        return await self._changed(record, amount, terms, "running") if is_due else record
+        return await self._change(record, amount, terms, "running") if is_due else record
 
     def _require_open(self, record: ServiceRecord, head: ServiceHead) -> None:
         """Raise an error if the service is halted, because it would then reject a new version too."""
@@ -294,22 +294,22 @@ class Services:
             if record.status != "running":
                 raise errors.NotServing(reason, field="service", fix=f"run quorate service start {record.name}")
             if not head.version:
-                said = (
+                text = (
                     f"a daily limit of {in_credits(record.terms.spend_day_micro)} does not pay the members for even "
                     "one minute"
                 )
-                raise errors.TooFewCredits(said, field="spend-day", fix="increase --spend-day, or omit it")
+                raise errors.TooFewCredits(text, field="spend-day", fix="increase --spend-day, or omit it")
             fix = "pass more --days or a higher --spend-day to quorate serve or quorate service pay"
             raise errors.TooFewCredits(reason, field="service", fix=fix)
 
-    async def _drawn(
-        self, name: str, app: PackedRelease, wish: HostingWish, progress: Callable[[str], None]
+    async def _draw_members(
+        self, name: str, app: PackedRelease, opts: HostingWish, progress: Callable[[str], None]
     ) -> ServiceRecord:
         """Open a service, and repeat the draw while too many of its members do not respond. Offers outlive a crashed
         provider by hours, and the ledger replaces no member until the others have started."""
         silent: dict[NodeId, str] = {}
         for _ in range(DRAWS_MAX):
-            record = await self._opened(name, app, wish, nonce := self._draw(DIGEST_BYTES))
+            record = await self._opened(name, app, opts, nonce := self._draw(DIGEST_BYTES))
             if record.nonce != nonce:  # the service already existed and may have state, so keep it
                 return record
             if sum(seat.member in silent for seat in record.seats) <= record.liars_max:
@@ -319,21 +319,21 @@ class Services:
                 progress(
                     f"no response from {', '.join(sorted(seat.operator for seat in lacking))}; drawing members again"
                 )
-            await self._changed(record, status="ended")
-        said = (
+            await self._change(record, status="ended")
+        text = (
             f"{', '.join(sorted(set(silent.values())))} did not respond, and {DRAWS_MAX} draws found too few other "
             "providers"
         )
         raise errors.NotServing(
-            said, field="members", fix="try again when quorate network members shows more providers"
+            text, field="members", fix="try again when quorate network members shows more providers"
         )
 
-    async def _opened(self, name: str, app: PackedRelease, wish: HostingWish, nonce: bytes) -> ServiceRecord:
+    async def _opened(self, name: str, app: PackedRelease, opts: HostingWish, nonce: bytes) -> ServiceRecord:
         """Open the service with one micro-credit, since the prices are known only after the members are drawn."""
         network = self._draw_verifier.network
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
-        terms, until = wish.first_terms(), Millis(self._now_ms() + VALID_MS)
-        opening = OpenService(network, name, wish.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
+        terms, until = opts.first_terms(), Millis(self._now_ms() + VALID_MS)
+        opening = OpenService(network, name, opts.seats, app.needs, terms, key.check, OPENING_MICRO, until, nonce)
         with contextlib.suppress(errors.NameTaken):  # an interrupted earlier attempt may have opened it
             await self._api.ask(endpoints.post_service, order_of(self._draw_verifier, opening))
         return await self.record(name)
@@ -371,7 +371,7 @@ class Services:
             )
         self._require_open(members.record, head)
         await rollout.prepare(members, former, {}, _silent)
-        await self._try(members, head, former, progress, force=force)
+        await self._run_trial(members, head, former, progress, force=force)
         head = await self._ordered(members, head, former)
         return self._serving(members.record, head, await rollout.described(members, former))
 
@@ -390,10 +390,10 @@ class Services:
 
     async def standings(self) -> tuple[ServiceStanding, ...]:
         """Return for each of your services whether it is running now; see `standing`."""
-        places = asyncio.Semaphore(CONNECTIONS_MAX // SEATS_MAX)  # a queued call would time out
+        slots = asyncio.Semaphore(CONNECTIONS_MAX // SEATS_MAX)  # a queued call would time out
 
         async def of(record: ServiceRecord) -> ServiceStanding:
-            async with places:
+            async with slots:
                 return await self.standing(record)
 
         return tuple(await asyncio.gather(*map(of, await self.list())))
@@ -434,9 +434,9 @@ class Services:
         Raises:
             UnknownContract: There is no such service.
         """
-        return (await self._proved(name))[0]
+        return (await self._fetch_record(name))[0]
 
-    async def _proved(self, name: str) -> tuple[ServiceRecord, RecordProof]:
+    async def _fetch_record(self, name: str) -> tuple[ServiceRecord, RecordProof]:
         require_service_name(name)
         proof = await self._api.ask(endpoints.service_record, endpoints.ServiceName(name))
         if (record := verify_service_record(self._draw_verifier.genesis, proof)).name != name:
@@ -465,10 +465,10 @@ class Services:
             days: The number of further days to pay for, each at the daily limit. Default: 0.
             spend_day_micro: The new daily spending limit, in micro-credits. Default: unchanged.
         """
-        wish = HostingWish(days=days or None, spend_day_micro=spend_day_micro)
+        opts = HostingWish(days=days or None, spend_day_micro=spend_day_micro)
         record = await self._own(name)
-        terms = wish.change_of(record, is_new=False)[0]
-        return await self._changed(record, days and checked_amount(days * terms.spend_day_micro), terms)
+        terms = opts.change_of(record, is_new=False)[0]
+        return await self._change(record, days and checked_amount(days * terms.spend_day_micro), terms)
 
     async def stop(self, name: str, *, remove: bool = False) -> ServiceRecord:
         """Stop a service. It keeps its data for 30 days, and `start` runs it again.
@@ -477,7 +477,7 @@ class Services:
             name: The name of the service.
             remove: Delete the service permanently instead, and refund its credits. Default: False.
         """
-        return await self._changed(await self._own(name), status="ended" if remove else "stopped")
+        return await self._change(await self._own(name), status="ended" if remove else "stopped")
 
     async def start(self, name: str) -> ServiceRecord:
         """Start a service that was stopped.
@@ -485,9 +485,9 @@ class Services:
         Args:
             name: The name of the service.
         """
-        return await self._changed(await self._own(name), status="running")
+        return await self._change(await self._own(name), status="running")
 
-    async def _changed(
+    async def _change(
         self,
         record: ServiceRecord,
         amount: int = 0,
@@ -599,15 +599,15 @@ class Services:
         """
         members = self._members(await self.record(name))
         number = max(0, await members.count() - last)
-        said = set[str]()
+        seen = set[str]()
         for turn in itertools.count():
             try:
                 messages = [line async for line in _lines(members, number, await members.count())]
                 number += len(messages)
                 noted = await _read_lines(members) if turn % NOTES_EVERY == 0 else ()
-                for line in _by_time(messages, [one for one in noted if one.request not in said]):
+                for line in _by_time(messages, [one for one in noted if one.request not in seen]):
                     yield line
-                said.update(one.request for one in noted)
+                seen.update(one.request for one in noted)
             except errors.NotServing:
                 members = self._members(await self.record(name))
             await asyncio.sleep(FOLLOW_S)
@@ -621,7 +621,7 @@ class Services:
             name: The name of the service.
             number: The number of the request, from `logs` or from the response header `quorate-message`.
         """
-        record, proof = await self._proved(name)
+        record, proof = await self._fetch_record(name)
         members, genesis = self._members(record), self._draw_verifier.genesis
         await _require_message(members, number)
         confirmed = await members.confirmed(number, record.needed)
@@ -665,8 +665,8 @@ class Services:
 
     def _require_owner(self, record: ServiceRecord) -> None:
         if record.owner != self._draw_verifier.identity.node_id:
-            said = f"the service {record.name} belongs to another account"
-            raise errors.NotAllowed(said, field="service", fix="run quorate service list to see your services")
+            text = f"the service {record.name} belongs to another account"
+            raise errors.NotAllowed(text, field="service", fix="run quorate service list to see your services")
 
     def _members(self, record: ServiceRecord) -> ServiceMembers:
         self._require_owner(record)
@@ -712,11 +712,11 @@ def _fit_edition(
 async def _require_message(members: ServiceMembers, number: int) -> int:
     """Raise InvalidField unless message `number` exists. Return the number of messages."""
     if not 0 <= number < (count := await members.count()):
-        said, fix = (
+        text, fix = (
             f"{members.record.name} has no message {number}",
             "run quorate service logs to see the message numbers",
         )
-        raise errors.InvalidField(said, field="number", limit=f"0 to {count - 1}" if count else "", fix=fix)
+        raise errors.InvalidField(text, field="number", limit=f"0 to {count - 1}" if count else "", fix=fix)
     return count
 
 

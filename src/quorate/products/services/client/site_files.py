@@ -126,9 +126,9 @@ def publishable(
             fix = "pass a path inside the served directory; upload an excluded file with --file"
             raise InvalidField(f"no file matches {pattern[:80]!a}", field="public", fix=fix)
     visible = files if is_site else _static_files(files, note)
-    unasked = sorted(path for path in visible if not any(_matches(path, pattern) for pattern in public))
-    maps = {path for path in unasked if path.endswith(".map") and b'"sourcesContent"' in files[path]}
-    shown = [path for path in unasked if path not in maps and files[path].strip()]
+    checked = sorted(path for path in visible if not any(_matches(path, pattern) for pattern in public))
+    maps = {path for path in checked if path.endswith(".map") and b'"sourcesContent"' in files[path]}
+    shown = [path for path in checked if path not in maps and files[path].strip()]
     secrets = [path for path in shown if _has_secret(path, _without_bom(files[path]))]
     if not is_site:  # a site has a database only if the user has named it
         secrets += [path for path in shown if files[path].startswith(SQLITE)]
@@ -141,11 +141,11 @@ def publishable(
             else "move these files elsewhere"
         )
         fix = f"{way}, or allow each path or pattern: --public {printable(shlex.quote(private[0]))}"
-        said = (
+        text = (
             f"{'the site' if is_site else 'the static directory of the app'} would expose {some(private, 8)} to "
             "everybody"
         )
-        raise InvalidField(f"{said}, including what looks like {why}", field="program", fix=fix)
+        raise InvalidField(f"{text}, including what looks like {why}", field="program", fix=fix)
     if maps:
         note(
             f"not uploading source maps that contain source code: {some(sorted(maps), 3)}; pass --public '*.map' to "
