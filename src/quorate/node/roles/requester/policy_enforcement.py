@@ -1,4 +1,4 @@
-"""Asks a node's policies about the jobs of its users: before one starts, and for each offer."""
+"""Applies a node's policies to its users' jobs: before a job starts, and to each offer for it."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class PolicyEnforcement:
         self._jobs = jobs
 
     def refused(self, core: JobCore, listings: Sequence[Listing]) -> Mapping[NodeId, Removal]:
-        """Not for a job whose members the ledger draws: the start of such a job has settled that."""
+        """Return the providers that a policy excludes. Jobs drawn by the ledger are checked only at their start."""
         policies = self._node.policies.book.enforced
         if not policies or core.is_drawn_by_ledger:
             return {}
@@ -53,8 +53,8 @@ class PolicyEnforcement:
         }
 
     def batch(self) -> Callable[[JobCore, bytes], tuple[str, ...]] | None:
-        """The judge of jobs that are submitted together, if a policy stands. It raises PolicyRefused or QuotaReached,
-        or gives the lines for the job's history."""
+        """Return a function that checks each job of one submission, or None if the node has no policy. The function
+        raises PolicyRefused or QuotaReached, or returns lines for the job's history."""
         policies, book = self._node.policies, self._node.policies.book
         if not book:
             return None
@@ -72,7 +72,7 @@ class PolicyEnforcement:
         return judge
 
     def require_quotable(self, core: JobCore) -> None:
-        """A full quota is no reason to refuse a price."""
+        """Raise PolicyRefused if a policy forbids the job. A full quota does not prevent a quote."""
         if book := self._node.policies.book:
             found = judged(book, JobQuestion(job_facts(core), 0, ()), self._node.ports.clock.now_ms())
             if not found.is_full:
@@ -91,7 +91,8 @@ class PolicyEnforcement:
         return Counter(_class_of(state.value.core) for state in self._jobs() if not state.ended_ms)
 
     def _counted(self, under_way: Counter[_JobClass], new: _JobClass) -> int:
-        """In an emergency, stoppable jobs keep no other job out. Its providers stop them if they need the machines."""
+        """Count the running jobs that use the new job's quota. In an emergency, preemptible jobs do not count against a
+        non-preemptible one, because providers stop them if they need the machines."""
         is_emergency = self._node.policies.book.is_emergency(new.region, self._node.ports.clock.now_ms())
         firm, stoppable = (under_way[_JobClass(new.region, is_stoppable)] for is_stoppable in (False, True))
         return firm if is_emergency and not new.is_stoppable else firm + stoppable

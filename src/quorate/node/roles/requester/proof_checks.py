@@ -1,4 +1,4 @@
-"""Carries out the effect `VerifyProof`: fetches the proof of a claim, and checks it beside the loop."""
+"""Executes the effect `VerifyProof`: downloads the proof of a claim, and verifies it in a worker thread."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from quorate.node.node import Node
 from quorate.node.transfers.blob_fetcher import FetchLimits
 
 AT_ONCE = 2
-"""The other threads of the node stay free for its disk."""
+"""The limit on concurrent verifications, which leaves the node's other threads free for disk access."""
 
 
 class ProofChecks:
-    """`step` passes an event to a job. `is_open` says whether a job is still under way."""
+    """The running verifications. `step` passes an event to a job; `is_open` tests whether a job is still open."""
 
     def __init__(
         self, node: Node, step: Callable[[bytes, JobEvent, Turn], None], is_open: Callable[[bytes], bool]
@@ -32,7 +32,7 @@ class ProofChecks:
         self._under_way: set[tuple[bytes, bytes]] = set()
 
     def begin(self, state: JobState, wish: VerifyProof) -> None:
-        """A member repeats its opening while it waits."""
+        """Start a verification unless one is already running. A member resends its opening while it waits."""
         if (key := (state.job_id, wish.opening.member)) not in self._under_way:
             self._under_way.add(key)
             self._node.spawn_contained(wish.opening.member, self._verify(state, wish))
@@ -40,7 +40,7 @@ class ProofChecks:
     async def _verify(self, state: JobState, wish: VerifyProof) -> None:
         try:
             event = await self._judged(state, wish)
-        except UnsupportedMachine as fault:  # this says nothing about the proof
+        except UnsupportedMachine as fault:  # a local problem, not an invalid proof
             self._node.fault_log.note(state.job_id, fault)
             return
         finally:
@@ -66,7 +66,8 @@ class ProofChecks:
             found = await asyncio.to_thread(check_proved_claim, system, files, opening.member, opening.body)
         if not isinstance(found, str):
             return ProofHeld(opening, decode_proof(proof).statement if proof else None, *found)
-        # A report publishes the bytes. A liar could name those of another job, which this node has and it has not.
+        # Reporting an invalid proof publishes its bytes, so the member must have sent them itself. Otherwise it could
+        # expose another job's blob on this node by naming its digest.
         is_its_own = wish.is_kept or not was_here or await self._is_sent(wish)
         return ProofRefuted(opening, files, found) if is_its_own else None
 
@@ -77,10 +78,10 @@ class ProofChecks:
         return await self._node.fetcher.is_sent_by(Digest(wish.opening.body.evidence), wish.opening.member)
 
     async def _proof(self, state: JobState, wish: VerifyProof) -> bytes | None:
-        """None if it does not come, or is larger than the ledger would look at."""
+        """Download the proof. Return None if it does not arrive, or exceeds the ledger's size limit."""
         digest, blobs = Digest(wish.opening.body.evidence), self._node.ports.blobs
         wanted = partial(self._is_open, state.job_id)
         allowed = FetchLimits(size_max=JOB_PROOF_BYTES_MAX)
         await self._node.fetcher.fetch((digest,), (wish.opening.member,), wanted=wanted, allowed=allowed)
-        is_too_large = await blobs.read_range(digest, JOB_PROOF_BYTES_MAX, 1)  # it may have been here before
+        is_too_large = await blobs.read_range(digest, JOB_PROOF_BYTES_MAX, 1)  # a stored blob bypasses size_max
         return None if is_too_large else await blobs.get(digest)

@@ -1,9 +1,8 @@
-"""Fetches the large files of accepted results from the members, and serves their sealed chunks to the user
-(docs/adr/jobs.md).
+"""Downloads the large files of accepted results and serves their sealed chunks to the user (docs/adr/jobs.md).
 
-The node has no key. So it asks the agreeing members for the list of the chunks, and takes the one that most of them
-give. A download is saved together with the end of its job, continues after a restart, and needs no client. The members
-keep their copies until this node has all chunks of a list that a majority has confirmed, or for a week.
+The node cannot decrypt a result, so it requests the chunk list from the agreeing members and uses the most common one.
+A download is saved together with the end of its job, resumes after a restart, and needs no client. The members keep
+their copies until this node has all chunks of a list that a majority has confirmed, or for a week.
 """
 
 from __future__ import annotations
@@ -41,18 +40,18 @@ from quorate.ports import Row
 log = logging.getLogger("quorate.node")
 
 LIST_BYTES_MAX = MIB
-"""More than the list of the largest data set takes."""
+"""This exceeds the size of the chunk list of the largest data set."""
 RETRY_MS_MIN = 1_000
 RETRY_MS_MAX = 600_000
 CHUNK_WAIT_MS = 5_000
 """How long a user's request waits for a chunk that has not arrived yet."""
 MEMBER_ABSENCE_S = 1.0
-"""A member that does not answer is not waited for, because the others have the same chunks."""
+"""The timeout for an unresponsive member. It is short because the other members have the same chunks."""
 _ROW = "result_download"
 
 
 class DownloadOrder(msgspec.Struct, frozen=True):
-    """What a restarted node needs to continue a download. `agreed` have the result; `asked` may have a copy."""
+    """The saved state of a download. The `agreed` members have the result; any of the `asked` may have a copy."""
 
     agreement: Digest
     agreed: tuple[NodeId, ...]
@@ -63,7 +62,7 @@ class DownloadOrder(msgspec.Struct, frozen=True):
 
 
 class _Download:
-    """A download under way. `fault` says why its last attempt did not finish."""
+    """A download in progress. `fault` is the error that ended its last attempt."""
 
     def __init__(self, order: DownloadOrder) -> None:
         self.order = order
@@ -88,19 +87,19 @@ class _Attempt:
         self.disk_fault: WorldError | None = None
 
     def take_number(self) -> int:
-        """Return the first chunk that nobody fetches. At the end, a fast member repeats what a slow one has taken."""
+        """Return the first unrequested chunk, or else the first missing one, so that a slow member delays nothing."""
         number = min(self.unasked or self.missing)
         self.unasked.pop(number, None)
         return number
 
 
 def compute_keep_until_ms(node: Node) -> int:
-    """Return when the large files of a job that ends now are removed: just after the rest of its result."""
+    """Return the expiry time for the large files of a job that ends now: just after the rest of its result."""
     return node.ports.clock.now_ms() + max(RESULT_DAYS, node.sweeper.keep_days) * DAY_MS + 2 * HOUR_MS
 
 
 def choose_list(answers: Mapping[NodeId, ChunkList | None], agreed: int) -> tuple[ChunkList | None, bool]:
-    """Return the list that more members give than any other, and whether they are a majority of all `agreed`."""
+    """Return the most common chunk list (None on a tie), and whether a majority of the `agreed` members sent it."""
     ranked = Counter(filter(None, answers.values())).most_common(2)
     if not ranked or (len(ranked) > 1 and ranked[0][1] == ranked[1][1]):
         return None, False
@@ -108,8 +107,8 @@ def choose_list(answers: Mapping[NodeId, ChunkList | None], agreed: int) -> tupl
 
 
 class LargeResults:
-    """The large files of the jobs of one requester's node. The store keeps each set under the id of its job.
-    If it `wants_spares` for a restore, the members keep a fetched set while they have room."""
+    """Downloads and serves the large result files of a requester's node, which are stored under their job's id. If
+    `wants_spares()` is true, members keep their copies as backups after the download, while they have room."""
 
     def __init__(self, node: Node, wants_spares: Callable[[], bool]) -> None:
         self._wants_spares = wants_spares
@@ -128,7 +127,7 @@ class LargeResults:
         return job in self._downloads or job in self._store.kept
 
     def note_state(self, state: JobState, turn: Turn) -> None:
-        """Begin the download in the turn that saves the end of the job, so that no crash can come between them."""
+        """Start the download in the turn that saves the job's end, so that a crash cannot separate the two."""
         job = state.job_id
         if not state.accepted or not state.agreement or self.knows(job):
             return
@@ -164,7 +163,7 @@ class LargeResults:
             download.is_demanded.clear()
             answers = await self._gather_lists(order)
             chosen, is_confirmed = choose_list(answers, len(order.agreed))
-            # A list without a majority is better than none, but it never replaces another, and releases no copy.
+            # A list without a majority is used only if none is stored yet, and does not release the members' copies.
             chosen = chosen if is_confirmed else self._read_list(job) or chosen
             is_whole = chosen is not None and await self._fetch_set(job, download, chosen, answers)
             have_all_answered = len(answers) == len(order.agreed)
@@ -179,7 +178,7 @@ class LargeResults:
             pause_ms = min(2 * pause_ms, RETRY_MS_MAX)
         if not is_whole:
             await self._store.drop_kept(job)
-        # The row goes first. A download that continued after the release would hear only the members that lie.
+        # Delete the row before the release. A download resumed afterwards would get lists only from dishonest members.
         await self._node.ports.store.save([Row(_ROW, job, None)])
         del self._downloads[job]
         download.announce()
@@ -187,7 +186,7 @@ class LargeResults:
             await asyncio.gather(*(self._release(member, order) for member in order.asked))
 
     async def _gather_lists(self, order: DownloadOrder) -> dict[NodeId, ChunkList | None]:
-        """Return the answers of the agreeing members, as soon as a majority gives one list or all have had time."""
+        """Request the agreeing members' chunk lists. Return once a majority matches or all requests have ended."""
         answers: dict[NodeId, ChunkList | None] = {}
 
         async def ask(member: NodeId) -> None:
@@ -214,7 +213,7 @@ class LargeResults:
     async def _fetch_set(
         self, job: bytes, download: _Download, chunks: ChunkList, answers: Mapping[NodeId, ChunkList | None]
     ) -> bool:
-        """Fetch the missing chunks from all members at once, and return whether the set is whole."""
+        """Fetch the missing chunks from all members in parallel. Return whether all chunks are now stored."""
         order = download.order
         use = use_of(chunks)
         members = [member for member in order.agreed if answers.get(member, chunks) == chunks]
@@ -239,7 +238,7 @@ class LargeResults:
         return not attempt.missing
 
     async def _fetch_from_member(self, wanted: WantedSet, attempt: _Attempt, download: _Download) -> None:
-        """Fetch chunks until none is missing, or this member fails. The others then take over its chunk."""
+        """Fetch chunks until none is missing or this member fails, in which case the others take over its chunk."""
         try:
             while attempt.missing:
                 number = attempt.take_number()
@@ -273,8 +272,8 @@ class LargeResults:
     # Serving
 
     async def read_chunk(self, job: bytes, number: int) -> bytes:
-        """Return a sealed chunk, after a short wait if necessary. Raises NotFinished while it may still arrive,
-        DiskFull while this node has no room for it, and ResultGone if it will not come."""
+        """Return a sealed chunk, after a short wait if necessary. Raise NotFinished while it may still arrive, DiskFull
+        while this node has no room for it, and ResultGone if it will never arrive."""
         end_ms = self._node.now() + CHUNK_WAIT_MS
         while True:
             download = self._downloads.get(job)
@@ -314,7 +313,7 @@ class LargeResults:
 
 
 def _decode_list(listing: bytes | None, size_bytes_max: int) -> ChunkList | None:
-    """Return None for a member that has no list, or gives one that this job cannot have."""
+    """Decode a member's chunk list. Return None if it is missing, invalid, or too large for the job."""
     with contextlib.suppress(QuorateError):
         if listing and (chunks := decode(listing, ChunkList)).size_bytes <= size_bytes_max:
             return chunks

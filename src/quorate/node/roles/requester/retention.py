@@ -1,5 +1,5 @@
-"""What a requester's node keeps of a job: everything for 30 days after its settlement, and for a year what `status`,
-`explain` and the receipt need."""
+"""The retention rule for jobs at a requester's node. All data is kept for 30 days after the settlement, and the data
+that `status`, `explain` and the receipt need is kept for a year."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ def job_retention(market: MarketState) -> RetentionRule[JobState]:
 
 
 def delivered(state: JobState) -> tuple[Digest, ...]:
-    """The results and logs whose bytes have come."""
+    """Return the digests of the results and logs that have been received and stored."""
     return tuple(digest for one in state.arrivals if one.stored for digest in (one.result_digest, one.log_digest))
 
 
 def outputs_of(state: JobState) -> tuple[Digest, ...]:
-    """The results and logs that members have handed over, and the proof of the result."""
+    """Return the digests of the results and logs that members have delivered, and of the result's proof."""
     slots = state.current.slots if state.rounds and state.agreement and state.terms.is_joint else ()
     logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
     return (*delivered(state), *logs, *_proof(state))
@@ -54,7 +54,7 @@ def _receipt_needs(market: MarketState, state: JobState) -> Needs:
     offers = [Digest(entry.offer) for entry in state.roster.entries] if state.roster else []
     statements = quoted_by(state)
     for offer in offers:
-        with contextlib.suppress(NoNetwork):  # the ledger names the offers of a call, and one may not have come yet
+        with contextlib.suppress(NoNetwork):  # the ledger picks the offers of a contract call, so one may be missing
             statements.append(market.signed_offer(offer))
     outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.effective_call else []
     plans = [state.value.core.program.digest, *_proof(state)] if state.value.parts or state.proved else []
@@ -62,7 +62,7 @@ def _receipt_needs(market: MarketState, state: JobState) -> Needs:
 
 
 def drop_unused_wraps(state: JobState) -> JobState:
-    """The receipt has the assignment of each member that was asked, with its wrap. No other wrap is needed."""
+    """Return the state with only the wrapped keys that the receipt needs: those of the assigned members."""
     asked = {slot.member for past in state.rounds for slot in past.slots}
     wraps = tuple(wrap for wrap in state.wraps if wrap.member in asked)
     return msgspec.structs.replace(state, wraps=wraps)

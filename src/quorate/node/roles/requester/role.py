@@ -1,7 +1,7 @@
-"""A requester's role: manages the jobs of its users. The node stores ciphertext and claims, but never has a user's key.
+"""The requester role, which manages its users' jobs. It stores ciphertext and claims, but never has a user's key.
 
-The machines in `jobs/`, the market and the ledger make the decisions, and this file carries them out. What users ask
-for comes through `job_handler.py`.
+The state machines in `jobs/`, the market and the ledger make the decisions, and this module executes them. User
+requests arrive through `job_handler.py`.
 """
 
 from __future__ import annotations
@@ -93,14 +93,14 @@ FORWARDED_MAX = 10_000
 FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
 HALTED_AFTER_MS = 40_000
-"""Longer than the longest pause between two requests for offers, so that one lost request is not a problem."""
+"""This exceeds the longest interval between requests for offers, so that one lost request raises no alarm."""
 
 Reached = Callable[[JobState], bool]
-"""Whether a job has reached the stage. It must stay true once it is true."""
+"""A test of whether a job has reached a stage. Once it is true for a job, it must stay true."""
 
 
 class Requester(Role):
-    """Carries out the effects of the machine in `jobs/requester/lifecycle.py`."""
+    """Executes the effects of the state machine in `jobs/requester/lifecycle.py`."""
 
     name = "requester"
     gives_way = True
@@ -117,7 +117,7 @@ class Requester(Role):
         self.node = node
         self.device_class = device_class
         self.home = home
-        """Where its operator's rules for enclaves are."""
+        """The directory that holds the operator's trust rules for enclaves."""
         self.market = MarketState(
             node.genesis,
             node.network,
@@ -215,7 +215,7 @@ class Requester(Role):
 
     def on_peer_connected(self, peer: NodeId, turn: Turn) -> None:
         self.paying.on_peer_connected(peer, turn)
-        # A validator that has not noticed a restart of this node does not greet it.
+        # A validator that has not noticed this node's restart sends no Hello, so request the offers now.
         if peer == self.node.ports.chain.address or peer in self.node.validator_history.newest.accounts:
             self.offers.ask_soon()
         self.finder.search_soon()
@@ -236,7 +236,7 @@ class Requester(Role):
         )
 
     def list_problems(self) -> Sequence[NodeProblem]:
-        """Report a ledger that is connected but hangs. Only this role sends it requests all the time."""
+        """Report a ledger that is connected but unresponsive. Only this role polls the ledger constantly."""
         if self.offers.unanswered_ms < HALTED_AFTER_MS:
             return ()
         cause = f"the ledger has not responded for more than {HALTED_AFTER_MS // 1000} s"
@@ -246,7 +246,7 @@ class Requester(Role):
         return len(self.jobs.live)
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
-        """Cancels the jobs that began after the backup. Their members can still have the ledger pay them."""
+        """After a restore, cancel the jobs that began after the backup. Their members can still claim payment."""
         self.paying.wind_up(found, turn)
         for due in found.due if self.node.drain.is_recovering else ():
             if due.may_cancel and due.agreement not in self.by_agreement:
@@ -271,7 +271,7 @@ class Requester(Role):
         }
 
     def _heard(self, message: Message, turn: Turn) -> None:
-        """Passes on what a member of one of its jobs says."""
+        """Pass a member's message to the state machine of its job."""
         value: Any = decode(message.body, VALUES[message.type_tag])
         job_id = self.by_agreement.get(value.agreement)
         if job_id is None:
@@ -282,17 +282,17 @@ class Requester(Role):
             self.node.evidence.keep((message.signed,))
         departed = self.node.presence.departed
         if state and state.stage == "opening" and any(slot.member in departed for slot in state.current.live):
-            self.jobs.tick(job_id, turn)  # this may have been the last opening that can come
+            self.jobs.tick(job_id, turn)  # this may be the last opening, since a member has left
 
     def _forward_opening(self, message: Message, turn: Turn) -> None:
-        """Pass the sender's valid reveal on to another member of its round."""
+        """Forward the sender's valid opening to another member of its round."""
         request = decode(message.body, ForwardOpening)
         state = self.jobs.live.get(self.by_agreement.get(request.agreement, b""))
         for past in state.rounds if state else ():
             slot = find_slot(past, message.sender)
             if not (slot and slot.opening and past.close and request.receiver in past.close.members):
                 continue
-            # A request is much shorter than a reveal, so repeated ones could fill the line to the receiver.
+            # Limit the rate: a request is much smaller than an opening, so repeats could flood the receiver.
             route = (request.agreement, message.sender, request.receiver)
             if route not in self._forwarded:
                 self._forwarded[route] = None
@@ -303,8 +303,8 @@ class Requester(Role):
         self._heard(message, turn)
 
     def _pulse(self, message: Message, turn: Turn) -> None:
-        """A member that works without a place has missed its order to stop. It might go on for a day, so it is told
-        again."""
+        """Record a member's heartbeat. If the job no longer needs the member, it has missed its order to stop and might
+        run for a day, so send the order again."""
         pulse = decode(message.body, Pulse)
         state = self.jobs.live.get(self.by_agreement.get(pulse.agreement, b""))
         if state is None or has_no_use_for(state, message.sender):
@@ -320,7 +320,7 @@ class Requester(Role):
         if job_id := self.by_agreement.get(part.agreement):
             self.live.part(job_id, message.sender, part)
 
-    # Machines
+    # State machines
 
     def _changed(self, key: bytes, state: JobState, turn: Turn) -> None:
         turn.drop(self.by_agreement, self.paying.changed(state, turn))
@@ -340,7 +340,7 @@ class Requester(Role):
         self.event_recorder.changed(state, turn)
         if state.ended_ms:
             turn.put(self.unsaved_ends, state.job_id, state)
-        # A result need not wait for the two signatures of its settlement.
+        # Report the result without waiting until the two messages of its settlement are signed.
         (turn.answers if state.stage == "settling" else turn.after).append(partial(self._state_saved, state))
 
     def _state_saved(self, state: JobState) -> None:
@@ -354,7 +354,7 @@ class Requester(Role):
         if briefs:
             self.inline_blobs.send_along(self.jobs.live[key], briefs, turn)
             if not self.node.presence.departed.isdisjoint(brief.to for brief in briefs):
-                self.node.put(partial(self.jobs.tick, key))  # it said goodbye after the roster was made
+                self.node.put(partial(self.jobs.tick, key))  # a member left after the roster was built
         for effect in effects:
             if isinstance(effect, Send):
                 turn.send(effect.to, effect.value, after_save=effect.after_save)
@@ -374,8 +374,7 @@ class Requester(Role):
                 turn.blobs.append(effect.data)
                 kept.add(blob_digest(effect.data))
             elif isinstance(effect, Fetch) and kept.issuperset(effect.digests):
-                # The turn saves its blobs before its rows or with them, so it can already use the blobs that it
-                # brought.
+                # A turn saves its blobs no later than its rows, so the blobs kept in this turn count as stored.
                 self.jobs.step(key, Stored(effect.digests), turn)
             elif isinstance(effect, Fetch) and self.is_of_tenant(key):
                 turn.after.append(partial(self._download_for_tenant, job_id, effect, kept))
@@ -419,7 +418,7 @@ class Requester(Role):
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
         if call and panel is None:
-            # The machine of the job soon asks for a match again. The answer should be here then.
+            # Request the contract's prices. They should have arrived when the job retries its match.
             ask = AskContract(network=self.node.network, contract=call.contract, accounts=())
             turn.send(self.node.ports.chain.address, ask, after_save=False)
             return
@@ -432,7 +431,7 @@ class Requester(Role):
         return Tick(self.node.heard, self.node.presence.departed, island, there)
 
     def _sources(self, job_id: JobId, wish: Fetch) -> tuple[NodeId, ...]:
-        """The ledger lends a large result that a member has posted to be paid."""
+        """Return the nodes to download from. If a member forced the settlement, the ledger has its result too."""
         state = self.jobs.live.get(job_id)
         is_forced = state is not None and state.settled is not None and state.settled.cause == "force"
         if not is_forced:
@@ -447,7 +446,8 @@ class Requester(Role):
         self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
 
     async def _download_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
-        """A member has to send even bytes that the node has. It could otherwise name those of another tenant."""
+        """Download a tenant's result. The member must send even the blobs that this node already has, because it could
+        otherwise expose another tenant's blob by naming its digest."""
         fetcher, (member,) = self.node.fetcher, wish.sources
         wanted = [digest for digest in wish.digests if digest not in kept]
         known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.store.has(digest)]
@@ -457,7 +457,7 @@ class Requester(Role):
             or (job_id, member) in self._proving
         ):
             return
-        self._proving.add((job_id, member))  # a member repeats its delivery while it waits
+        self._proving.add((job_id, member))  # a member resends its delivery while it waits
         try:
             for digest in known:
                 state = self.jobs.live.get(job_id)
@@ -506,7 +506,7 @@ class Requester(Role):
         state = self.jobs.live.get(job_id) if job_id else None
         if job_id is None or state is None or state.stage != "escrow":
             return
-        # After a restart, the agreement is signed again. Its body is the same, so it stays the same agreement.
+        # After a restart, sign the agreement again. Its body is unchanged, so its id is too.
         signed = turn.drop(self._agreements, job_id) or self.node.envelope_codec.sign([state.terms])[0]
         self.node.evidence.keep((*proven.checkpoints, signed))
         self.offers.follow(entry.provider for entry in (event.panel.roster.entries if event.panel else ()))
@@ -515,7 +515,7 @@ class Requester(Role):
 
 
 class _Waiter:
-    """One waiting caller, and its jobs that have not reached the stage."""
+    """A waiting caller, with those of its jobs that have not yet reached the stage."""
 
     def __init__(self, reached: Reached, jobs: Iterable[JobId], missing: int) -> None:
         self.reached = reached
@@ -525,11 +525,7 @@ class _Waiter:
 
 
 class Waiting:
-    """Lets a caller wait until jobs reach a stage. A caller is woken once, when enough of its jobs have reached it:
-    not once for each of a thousand jobs.
-
-    The waiting callers of one node, by job.
-    """
+    """Lets callers wait until jobs reach a stage. Each caller is woken only once, when enough jobs have."""
 
     def __init__(self) -> None:
         self._by_job: dict[JobId, set[_Waiter]] = {}
@@ -544,8 +540,7 @@ class Waiting:
                     waiter.enough.set_result(None)
 
     async def until(self, reached: Reached, jobs: Iterable[JobId], *, least: int, timeout_ms: int) -> None:
-        """Returns when at least `least` of `jobs` have reached the stage, or the time is up. Pass only jobs that have
-        not reached it yet."""
+        """Wait until `least` of `jobs` reach the stage, or until the timeout. Pass no job that is already there."""
         waiter = _Waiter(reached, jobs, least)
         if waiter.missing <= 0 or timeout_ms <= 0:
             return
@@ -566,13 +561,13 @@ class Waiting:
 
 @dataclass
 class _Close:
-    """A RoundClose leaves only after its save, and has no `sent_ms` until then."""
+    """The time at which a RoundClose message was sent. It is None until the message has been saved."""
 
     sent_ms: Millis | None = None
 
 
 class OwnDelays:
-    """Keeps a stall of this node's disk or process from using up the time that members have to reveal and deliver."""
+    """Extends the members' deadlines to reveal and deliver when this node's own disk or process stalls."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -590,10 +585,10 @@ class OwnDelays:
         close.sent_ms = self._node.now()
 
     def step(self, state: JobState, event: JobEvent, now: Millis) -> JobStep:
-        """Advance the job. Before a timer applies, give the members back the time that this node has lost."""
+        """Advance the job. Before a timer fires, postpone the deadlines by the time for which this node stalled."""
         if isinstance(event, Tick) and state.stage in ("opening", "delivering"):
             late_ms = now - (lifecycle.deadline(state) or now)
-            # After a pause, the node also needs a moment to read what has arrived meanwhile.
+            # After a stall, the node also needs time to read the messages that arrived meanwhile.
             lost_ms = late_ms + STALL_MS if late_ms > STALL_MS else 0
             if close := self._closes.get(state.job_id):
                 lost_ms = max(lost_ms, (close.sent_ms or now) - state.current.closed_ms)

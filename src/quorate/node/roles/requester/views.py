@@ -1,5 +1,4 @@
-"""The views of a requester's API: draws, results, receipts, jobs and the network. This
-code only reads."""
+"""Builds the read-only views of a requester's API: draws, results, receipts, jobs and the network."""
 
 from __future__ import annotations
 
@@ -36,14 +35,13 @@ NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stam
 
 
 def _list_drawn_offers(state: JobState) -> list[Digest]:
-    """Clients and receipts need only these offers, however many the roster names."""
+    """Return the offers of the drawn providers. Clients and receipts need no other offers of the roster."""
     drawn = list_drawn_members(state)
     return [Digest(entry.offer) for entry in state.order if entry.provider in drawn]
 
 
 def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
-    """The draws of jobs that wait for wrapped keys, with their evidence. Each roster, offer, key bundle and stamp is
-    included once."""
+    """Return the draws of jobs that need wrapped keys, with each roster, offer, key bundle and stamp once."""
     envelope_codec, drawn, rosters = node.envelope_codec, [], {}
     for state in states:
         assert state.agreement_signed is not None
@@ -66,7 +64,7 @@ def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
 
 
 def result(state: JobState) -> Outcome:
-    """The outcome of a job whose members agreed. Raises NotFinished, or the error that ended the job."""
+    """Return the agreed outcome of a job. Raise NotFinished, or the error that ended the job."""
     if not state.ended_ms:
         follow = f"wait for it with quorate status {state.job_id.hex()[:12]} --watch"
         raise NotFinished(f"the job is {state.state}, so it has no result yet", field="job", fix=follow)
@@ -97,7 +95,7 @@ def _payment_id(state: JobState) -> bytes:
 
 
 def gone(job: bytes, since_ms: int, days: int) -> ResultGone:
-    """The error for a result that the node has removed. It keeps results for `days`."""
+    """Return the error for a result that the node has removed after keeping it for `days`."""
     when = datetime.fromtimestamp(since_ms // 1000, UTC)
     return ResultGone(
         f"the result and log of job {job.hex()[:12]} were removed on {when:%Y-%m-%d at %H:%M} UTC",
@@ -108,7 +106,7 @@ def gone(job: bytes, since_ms: int, days: int) -> ResultGone:
 
 
 def error_of(state: JobState) -> QuorateError:
-    """The typed error of a job that ended without a result."""
+    """Return the typed error of a job that ended without a result."""
     kind = getattr(errors, state.error, None)
     if not (isinstance(kind, type) and issubclass(kind, QuorateError)):
         kind = JobError
@@ -119,8 +117,8 @@ def error_of(state: JobState) -> QuorateError:
 def receipt(
     state: JobState, node: Node, market: MarketState, shown: bytes, keys: tuple[KeyBundle, KeysProof | None]
 ) -> Receipt:
-    """The receipt of the job: all signed statements, the keys and stamps to verify them, and the bytes `shown`.
-    `keys` have signed the job, and come with their proof if they are not the first ones of its requester."""
+    """Build the job's receipt: all signed statements, the keys and stamps that verify them, and the bytes `shown`.
+    `keys` is the bundle that signed the job, with a proof if it has replaced the requester's original keys."""
     if state.agreement_signed is None or state.roster is None or state.escrow is None or not state.ended_ms:
         raise NotFinished(
             "a receipt exists only after the job has ended, and only if money was reserved for it",
@@ -155,8 +153,8 @@ def receipt(
 
 
 def receipt_here(state: JobState, node: Node) -> Receipt:
-    """The receipt of a job that this node has run. It has no agreement and no escrow, so the job stands in their
-    places. No reader takes it for a proof."""
+    """Build the receipt of a job that ran on this node. The signed job is a placeholder for the agreement and the
+    escrow, which do not exist. No verifier accepts this receipt as proof."""
     if not state.ended_ms:
         follow = f"follow the job with quorate status {state.job_id.hex()[:12]} --watch"
         raise NotFinished("a receipt exists only after the job has ended", field="job", fix=follow)
@@ -187,7 +185,7 @@ def receipt_here(state: JobState, node: Node) -> Receipt:
 
 
 def quoted_by(state: JobState) -> list[Signed]:
-    """The signed statements in a state that its receipt shows."""
+    """Return the signed statements of the state that the job's receipt includes."""
     found = [signed for signed in (state.job, state.agreement_signed) if signed]
     for proven in filter(None, (state.escrow, state.settlement)):
         found.extend(proven.checkpoints)
@@ -198,7 +196,6 @@ def quoted_by(state: JobState) -> list[Signed]:
 
 
 def overview(node: Node, market: MarketState, jobs_open: int) -> NetworkView:
-    """The network as this node sees it."""
     return NetworkView(
         network=node.network.hex(),
         name=node.genesis.name,
@@ -214,7 +211,6 @@ def overview(node: Node, market: MarketState, jobs_open: int) -> NetworkView:
 
 
 def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
-    """The view of `state` at `now_ms`."""
     job = state.value
     terms = state.terms if state.agreement else None
     ended = bool(state.ended_ms)
@@ -271,20 +267,20 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
 
 
 def marked(view: JobView, mark: SpotMark) -> JobView:
-    """The view with what spot checks have found. Lists show a bad mark beside the state."""
+    """Return the view with the result of the spot checks. A bad result is also appended to the status text."""
     if not mark:
         return view
     return replace(view, check=mark, doing=view.doing if mark == "right" else f"{view.doing}, {mark.upper()}")
 
 
 def outcome_of(state: JobState) -> str:
-    """How the program ended, as the members agreed. Empty if they have not agreed."""
+    """Return the program's exit status as the members agreed on it, or "" if they have not agreed."""
     vote = state.verdict.vote if state.verdict else None
     return vote.status if vote else ""
 
 
 def doing(state: JobState) -> str:
-    """What is happening to the job now, for people."""
+    """Return a human-readable description of the job's current activity."""
     if state.accepted and state.state == "failed":
         return f"failed ({state.accepted.status.replace('_', ' ')})"
     if state.ended_ms:
@@ -298,8 +294,7 @@ def doing(state: JobState) -> str:
 
 
 def replied_in(state: JobState) -> int:
-    """How many members of the present round have replied: with their commitments, or with their openings once the round
-    is closed."""
+    """Count the current round's members that have sent their commitment or, once it is closed, their opening."""
     if not state.rounds:
         return 0
     opened = state.current.close is not None
@@ -311,5 +306,5 @@ def _replied(slot: Slot, opened: bool) -> bool:
 
 
 def price_max_micro(terms: Agreement | None) -> int:
-    """The most that the agreeing members of one round are paid together; zero before there is an agreement."""
+    """Return the maximum total price of one round's members, or zero if there is no agreement yet."""
     return terms.proof.replicas * terms.price_max_micro if terms else 0

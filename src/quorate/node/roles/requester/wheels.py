@@ -1,7 +1,7 @@
-"""Lends wheels and conda packages from this machine's cache or index to members that have found them nowhere else.
+"""Serves wheels and conda packages from this machine's cache or index to members that cannot get them elsewhere.
 
-The index may be private, and a download costs the node's owner. So only a member may ask, only for a package of its
-job, and nothing is downloaded before one asks. Until the package is here, the answer is a range without bytes.
+The index may be private, and downloads cost the node's owner. So a package is downloaded only on request, and only for
+a member whose job needs it. Until the package has arrived, the response is an empty range.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ log = logging.getLogger("quorate.node")
 
 DOWNLOADS_MAX = 4
 FAILURE_S = 3.0
-"""How long a download that has failed is not tried again. In that time all members that wait hear of it."""
+"""The delay before a failed download may be retried. It lets all waiting members see the failure."""
 
 
 class WheelRelay:
@@ -48,7 +48,7 @@ class WheelRelay:
         return None
 
     async def _find_package(self, lock: Digest, sha256: bytes) -> PinnedPackage | None:
-        """A member needs the decompressor for conda packages too, although no lock names it."""
+        """Find a package in a lock file. A conda lock also implies the decompressor wheel, which it does not list."""
         data = await self._node.ports.blobs.read_range(lock, 0, EnvironmentLock.size_max)
         if data and (sha256 in data or sha256 == ZSTD_WHEEL.sha256):
             with contextlib.suppress(QuorateError):  # a tenant may have sent any bytes
@@ -58,7 +58,7 @@ class WheelRelay:
         return None
 
     def _is_ordered(self, lock: Digest, package: PinnedPackage) -> bool:
-        """Begins the download if it is due. Returns whether it is under way."""
+        """Start the download unless it is running or has just failed. Return whether it is running."""
         if package not in self._is_coming:
             self._is_coming[package] = True
             self._node.spawn_contained(lock, self._download(lock, package))
@@ -75,6 +75,6 @@ class WheelRelay:
             log.info("a provider needs %s, but this node could not download it: %s", package.file_name, fault)
         finally:
             self._is_coming[package] = False
-            # If the job has only ended, another one may still need the package.
+            # If the download stopped because its job ended, allow another job to retry at once.
             pause_s = FAILURE_S if lock in self._blob_access.locks else 0
             asyncio.get_running_loop().call_later(pause_s, self._is_coming.pop, package)

@@ -1,4 +1,4 @@
-"""How a requester's node buys: it finds offers, asks for others, chooses among them, and pays through channels.
+"""Buying at a requester's node: finding and requesting offers, choosing among them, and paying through channels.
 
-Nothing here knows the role. Begin at `offers`.
+This package does not depend on the requester role. Start reading at `offers`.
 """

@@ -1,7 +1,8 @@
-"""Carries out the machine in `market/asks/buyer.py` for the jobs that do not buy at the standing prices.
+"""Runs the state machine in `market/asks/buyer.py` for jobs that send an *ask*, a request for offers, instead of buying
+at the published prices.
 
-Such a job stays in its stage `matching` until its ask is answered. The node asks those providers whose standing offers
-fit the job. Only the auction of a public job is shown to anybody else.
+Such a job stays in the stage `matching` until its ask is answered. The ask goes to the providers whose standing offers
+fit the job. Only the auction of a public job is visible to anyone else.
 """
 
 from __future__ import annotations
@@ -38,9 +39,9 @@ from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionR
 from quorate.verify.methods import method_of
 
 HOLDS_MS, BATCH_HOLDS_MS = 120_000, 600_000
-"""How long offers hold after the closing. The last jobs of a batch may be submitted later than the first."""
+"""How long offers stay valid after an ask closes. A batch gets longer, since its last jobs may be submitted late."""
 ANSWER_ROWS = "answer"
-"""Offers that answer an ask are kept apart from the standing ones, which the node reads at each start."""
+"""The table of offers that answer an ask. It is separate from the standing offers, which are loaded at each start."""
 KEPT_DAYS = 30
 
 ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
@@ -60,7 +61,7 @@ ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
 
 
 class Asks:
-    """`wake` has a job matched again."""
+    """The open asks of a node. The callback `wake` retries the match of a job."""
 
     def __init__(self, node: Node, wake: Callable[[JobId, Turn], None]) -> None:
         self._node = node
@@ -68,20 +69,20 @@ class Asks:
         self._of_job: dict[JobId, bytes] = {}
         self._awaited: dict[bytes, asyncio.Future[tuple[Bidder, ...]]] = {}
         self.won_per_mille = 1000
-        """What the dearest winner of the last auction has bid, compared with the dearest standing price."""
+        """The highest winning bid of the last auction, in thousandths of the highest standing price."""
         self.machines = Machines(node, ASKING, self._carry_out, self._changed)
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {Bid: self._bid, AskReply: self._reply}
 
     def published(self) -> list[Ask]:
-        """The open auctions that anybody may know of."""
+        """Return the public auctions that are still open."""
         return [one.ask for one in self.machines.live.values() if one.is_public and one.stage == "asking"]
 
     def match(
         self, request: MatchRequest, listings: tuple[Listing, ...], scores: Scores, turn: Turn
     ) -> Matched | Unmatched:
-        """The event for a job with `buy`. `listings` are the standing offers."""
+        """Advance the ask of a job with `buy`, and return the match result. `listings` are the standing offers."""
         core, now = request.job.core, request.now_ms
         assert core.buy is not None
         key = self._of_job.get(request.job_id) or self._seat(request.job_id, core, turn)
@@ -103,7 +104,7 @@ class Asks:
         return Unmatched("", f"asking providers for offers (buy {core.buy.way})", notes)
 
     async def answers_to(self, ask: Ask, listings: Iterable[Listing]) -> tuple[Bidder, ...]:
-        """Asks these providers without a job, as for a reservation."""
+        """Send an ask that belongs to no job, as for a reservation, and return the providers' responses."""
         others = (one for one in listings if one.offer.provider != self._node.node_id)
         bidders = tuple(Bidder(one.offer.provider, one.operator, one.neighbourhood, 0) for one in others)
         answers = self._awaited[value_digest(ask)] = asyncio.Future[tuple[Bidder, ...]]()
@@ -116,14 +117,15 @@ class Asks:
             del self._awaited[value_digest(ask)]
 
     def refused(self, job: JobId, answer: Answer, turn: Turn) -> None:
-        """A provider may have withdrawn since it has answered. The next best then takes its place."""
+        """Drop a bidder whose standing offer the ledger reports as withdrawn, so that the next best replaces it."""
         key = self._of_job.get(job)
         for one in self.machines.live[key].bidders if key and answer.status == "offer_not_standing" else ():
             if key and one.provider.hex()[:16] == answer.detail:
                 self.machines.step(key, Struck(one.provider, "has no standing offer on the ledger any more"), turn)
 
     def _seat(self, job: JobId, core: JobCore, turn: Turn) -> bytes:
-        """Gives the job a free seat in an auction for a batch of such jobs, if there is one."""
+        """Add the job to a batch auction of similar jobs that has room. Return the auction's key, or b"" if none
+        has."""
         if core.buy is None or core.buy.jobs == 1:
             return b""
         shape, soon = _shape(core), self._node.now() + OPENING_MARGIN_MS + core.timeouts.match_ms - core.buy.answer_ms
@@ -230,7 +232,7 @@ def _notes(removed: tuple[Removal, ...], now: Millis) -> tuple[Note, ...]:
 
 
 def _bidders(fit: Match, scores: Scores) -> tuple[Bidder, ...]:
-    """Those with the greatest weight come first, in case there are too many."""
+    """Return the bidders by descending weight, so that the best remain if the list is cut."""
     entries = sorted(fit.roster.entries, key=lambda entry: -entry.weight)
     return tuple(
         Bidder(one.provider, one.operator, one.neighbourhood, scores.reputation[one.provider]) for one in entries
@@ -244,6 +246,6 @@ def _dearest(request: MatchRequest, fit: Match, listings: tuple[Listing, ...]) -
 
 
 def _shape(core: JobCore) -> bytes:
-    """Equal for jobs that the same offers fit, at the same cost. Their programs and inputs may differ."""
+    """Return a digest that is equal for jobs that fit the same offers at the same cost, whatever their inputs."""
     terms = (core.requester, core.buy, core.proof, core.limits, core.resources, core.regions, core.demands)
     return digest("ask-shape", msgspec.msgpack.encode((*terms, core.privacy_level, core.program.kind, wanted_of(core))))
