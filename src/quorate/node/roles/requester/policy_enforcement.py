@@ -44,7 +44,7 @@ class PolicyEnforcement:
         policies = self._node.policies.book.enforced
         if not policies or core.is_drawn_by_ledger:
             return {}
-        decisions = decide_each(policies, "offer", job_facts(core), self._facts_of(listings))
+        decisions = decide_each(policies, "offer", job_facts(core), self._collect_facts(listings))
         providers = (listing.offer.provider for listing in listings)
         return {
             provider: Removal(provider, f'policy "{one.rule}"', f"is {one.line}")
@@ -58,11 +58,11 @@ class PolicyEnforcement:
         policies, book = self._node.policies, self._node.policies.book
         if not book:
             return None
-        now_ms, under_way = self._node.ports.clock.now_ms(), self._under_way()
-        offers = self._facts_of(self._market.reachable(now_ms))
+        now_ms, under_way = self._node.ports.clock.now_ms(), self._count_running()
+        offers = self._collect_facts(self._market.reachable(now_ms))
 
         def judge(core: JobCore, job: bytes) -> tuple[str, ...]:
-            question = JobQuestion(job_facts(core), self._counted(under_way, _class_of(core)), offers)
+            question = JobQuestion(job_facts(core), self._count_for_quota(under_way, _class_of(core)), offers)
             found = judged(book, question, now_ms)
             lines = policies.record("start", job, found.line, shadow_lines(book, question, now_ms))
             found.require()
@@ -84,19 +84,23 @@ class PolicyEnforcement:
         offers = (
             ShownOffer(one.signed.body, one.operator, tuple(self._presentations.of(one.offer))) for one in listings
         )
-        counted = self._counted(self._under_way(), _JobClass(wanted.region, is_stoppable=False)) if is_for_owner else 0
+        counted = (
+            self._count_for_quota(self._count_running(), _JobClass(wanted.region, is_stoppable=False))
+            if is_for_owner
+            else 0
+        )
         return PolicyFacts(counted, tuple(offers))
 
-    def _under_way(self) -> Counter[_JobClass]:
+    def _count_running(self) -> Counter[_JobClass]:
         return Counter(_class_of(state.value.core) for state in self._jobs() if not state.ended_ms)
 
-    def _counted(self, under_way: Counter[_JobClass], new: _JobClass) -> int:
+    def _count_for_quota(self, under_way: Counter[_JobClass], new: _JobClass) -> int:
         """Count the running jobs that use the new job's quota. In an emergency, preemptible jobs do not count against a
         non-preemptible one, because providers stop them if they need the machines."""
         is_emergency = self._node.policies.book.is_emergency(new.region, self._node.ports.clock.now_ms())
         firm, stoppable = (under_way[_JobClass(new.region, is_stoppable)] for is_stoppable in (False, True))
         return firm if is_emergency and not new.is_stoppable else firm + stoppable
 
-    def _facts_of(self, listings: Sequence[Listing]) -> tuple[Fields, ...]:
+    def _collect_facts(self, listings: Sequence[Listing]) -> tuple[Fields, ...]:
         claims = self._presentations.proven(self._node.policies.book.issuers, self._node.ports.clock.now_ms())
         return tuple(offer_facts(one.offer, one.operator, claims(one.offer)) for one in listings)

@@ -28,33 +28,33 @@ class ProofChecks:
         self._node = node
         self._step = step
         self._is_open = is_open
-        self._places = asyncio.Semaphore(AT_ONCE)
+        self._semaphore = asyncio.Semaphore(AT_ONCE)
         self._under_way: set[tuple[bytes, bytes]] = set()
 
-    def begin(self, state: JobState, wish: VerifyProof) -> None:
+    def begin(self, state: JobState, effect: VerifyProof) -> None:
         """Start a verification unless one is already running. A member resends its opening while it waits."""
-        if (key := (state.job_id, wish.opening.member)) not in self._under_way:
+        if (key := (state.job_id, effect.opening.member)) not in self._under_way:
             self._under_way.add(key)
-            self._node.spawn_contained(wish.opening.member, self._verify(state, wish))
+            self._node.spawn_contained(effect.opening.member, self._verify(state, effect))
 
-    async def _verify(self, state: JobState, wish: VerifyProof) -> None:
+    async def _verify(self, state: JobState, effect: VerifyProof) -> None:
         try:
-            event = await self._judged(state, wish)
-        except UnsupportedMachine as fault:  # a local problem, not an invalid proof
-            self._node.fault_log.note(state.job_id, fault)
+            event = await self._check_claim(state, effect)
+        except UnsupportedMachine as error:  # a local problem, not an invalid proof
+            self._node.fault_log.note(state.job_id, error)
             return
         finally:
-            self._under_way.discard((state.job_id, wish.opening.member))
+            self._under_way.discard((state.job_id, effect.opening.member))
         if event is not None:
             self._node.put(lambda turn: self._step(state.job_id, event, turn))
 
-    async def _judged(self, state: JobState, wish: VerifyProof) -> ProofHeld | ProofRefuted | None:
+    async def _check_claim(self, state: JobState, effect: VerifyProof) -> ProofHeld | ProofRefuted | None:
         from quorate.verify.proved_claims import check_proved_claim, decode_proof  # most nodes never need the verifier
         from quorate.verify.stark.network_system import load_network_system
 
-        opening, job, blobs = wish.opening, state.value, self._node.ports.blobs
+        opening, job, blobs = effect.opening, state.value, self._node.ports.blobs
         was_here = await self._is_known(Digest(opening.body.evidence)) if opening.body.evidence else False
-        proof = await self._proof(state, wish) if opening.body.evidence else b""
+        proof = await self._fetch_proof(state, effect) if opening.body.evidence else b""
         program, given = await blobs.get(job.core.program.digest), await blobs.get(job.input_digest)
         if proof is None or program is None or given is None:
             return None
@@ -62,26 +62,26 @@ class ProofChecks:
             ProofFiles(state.job.body, program, given, proof),
             load_network_system(self._node.genesis.verifier),
         )
-        async with self._places:
+        async with self._semaphore:
             found = await asyncio.to_thread(check_proved_claim, system, files, opening.member, opening.body)
         if not isinstance(found, str):
             return ProofHeld(opening, decode_proof(proof).statement if proof else None, *found)
         # Reporting an invalid proof publishes its bytes, so the member must have sent them itself. Otherwise it could
         # expose another job's blob on this node by naming its digest.
-        is_its_own = wish.is_kept or not was_here or await self._is_sent(wish)
+        is_its_own = effect.is_kept or not was_here or await self._is_sent(effect)
         return ProofRefuted(opening, files, found) if is_its_own else None
 
     async def _is_known(self, digest: Digest) -> bool:
         return digest in self._node.fetcher.under_way or await self._node.fetcher.store.has(digest)
 
-    async def _is_sent(self, wish: VerifyProof) -> bool:
-        return await self._node.fetcher.is_sent_by(Digest(wish.opening.body.evidence), wish.opening.member)
+    async def _is_sent(self, effect: VerifyProof) -> bool:
+        return await self._node.fetcher.is_sent_by(Digest(effect.opening.body.evidence), effect.opening.member)
 
-    async def _proof(self, state: JobState, wish: VerifyProof) -> bytes | None:
+    async def _fetch_proof(self, state: JobState, effect: VerifyProof) -> bytes | None:
         """Download the proof. Return None if it does not arrive, or exceeds the ledger's size limit."""
-        digest, blobs = Digest(wish.opening.body.evidence), self._node.ports.blobs
+        digest, blobs = Digest(effect.opening.body.evidence), self._node.ports.blobs
         wanted = partial(self._is_open, state.job_id)
         allowed = FetchLimits(size_max=JOB_PROOF_BYTES_MAX)
-        await self._node.fetcher.fetch((digest,), (wish.opening.member,), wanted=wanted, allowed=allowed)
+        await self._node.fetcher.fetch((digest,), (effect.opening.member,), wanted=wanted, allowed=allowed)
         is_too_large = await blobs.read_range(digest, JOB_PROOF_BYTES_MAX, 1)  # a stored blob bypasses size_max
         return None if is_too_large else await blobs.get(digest)

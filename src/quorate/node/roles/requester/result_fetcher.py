@@ -220,8 +220,8 @@ class LargeResults:
         try:
             await self._store.keep(job, chunks, KeepTerms(order.until_ms))
             attempt = _Attempt(self._store.missing(use), len(members))
-        except WorldError as fault:
-            self._note_disk_fault(job, download, fault, chunks)
+        except WorldError as error:
+            self._note_disk_error(job, download, error, chunks)
             return False
         download.fault = None
         download.announce()
@@ -234,7 +234,7 @@ class LargeResults:
                 self._node.spawn_contained(job, self._fetch_from_member(wanted, attempt, download))
             await attempt.has_ended.wait()
         if attempt.missing and attempt.disk_fault:
-            self._note_disk_fault(job, download, attempt.disk_fault, chunks)
+            self._note_disk_error(job, download, attempt.disk_fault, chunks)
         return not attempt.missing
 
     async def _fetch_from_member(self, wanted: WantedSet, attempt: _Attempt, download: _Download) -> None:
@@ -249,25 +249,25 @@ class LargeResults:
         except DataUnavailable:
             if number in attempt.missing:
                 attempt.unasked[number] = None
-        except WorldError as fault:
-            attempt.disk_fault = fault
+        except WorldError as error:
+            attempt.disk_fault = error
         finally:
             attempt.members -= 1
             if not attempt.missing or not attempt.members:
                 attempt.has_ended.set()
 
-    def _note_disk_fault(self, job: bytes, download: _Download, fault: WorldError, chunks: ChunkList) -> None:
+    def _note_disk_error(self, job: bytes, download: _Download, error: WorldError, chunks: ChunkList) -> None:
         kind, cause = (
-            (DiskFull, "has no disk space for") if isinstance(fault, DiskFull) else (WorldError, "cannot store")
+            (DiskFull, "has no disk space for") if isinstance(error, DiskFull) else (WorldError, "cannot store")
         )
-        said = (
+        message = (
             f"the node {cause} the {chunks.size_bytes:,} bytes of large files of job {job.hex()[:12]}, so the "
             "download is paused"
         )
         if not isinstance(download.fault, WorldError):
-            log.warning("%s: %s", said, fault)
+            log.warning("%s: %s", message, error)
         fix = f"free space on the node's disk or increase its data_bytes_max, then run quorate result {job.hex()[:12]}"
-        download.fault = kind(said, field="result", limit=f"providers keep them for {FETCHED_DAYS} days", fix=fix)
+        download.fault = kind(message, field="result", limit=f"providers keep them for {FETCHED_DAYS} days", fix=fix)
 
     # Serving
 
@@ -278,18 +278,18 @@ class LargeResults:
         while True:
             download = self._downloads.get(job)
             advance = download.has_advanced if download else None
-            if (chunk := await self._read_sound_chunk(job, number)) is not None:
+            if (chunk := await self._read_valid_chunk(job, number)) is not None:
                 return chunk
             if download is None or advance is None:
-                said = f"the node does not have chunk {number} of the large files of job {job.hex()[:12]}"
+                message = f"the node does not have chunk {number} of the large files of job {job.hex()[:12]}"
                 limit = f"providers keep them until the node has them, or for {FETCHED_DAYS} days"
-                raise ResultGone(said, field="result", limit=limit, fix="run the job again")
+                raise ResultGone(message, field="result", limit=limit, fix="run the job again")
             if self._node.now() >= end_ms:
                 raise (download.fault or _explain_delay("no provider has sent the next part yet")).with_traceback(None)
             download.is_demanded.set()
             await set_within(advance, end_ms - self._node.now())
 
-    async def _read_sound_chunk(self, job: bytes, number: int) -> bytes | None:
+    async def _read_valid_chunk(self, job: bytes, number: int) -> bytes | None:
         if (chunks := self._read_list(job)) is None:
             return None
         if number >= len(chunks.chunks):
@@ -321,5 +321,5 @@ def _decode_list(listing: bytes | None, size_bytes_max: int) -> ChunkList | None
 
 
 def _explain_delay(cause: str) -> NotFinished:
-    said = f"the node is still fetching the large files of the result: {cause}"
-    return NotFinished(said, field="result", fix="run `quorate result` again later; the node keeps trying")
+    message = f"the node is still fetching the large files of the result: {cause}"
+    return NotFinished(message, field="result", fix="run `quorate result` again later; the node keeps trying")

@@ -23,7 +23,7 @@ RESULT_DAYS = 30
 
 def job_retention(market: MarketState) -> RetentionRule[JobState]:
     return RetentionRule(
-        days=RESULT_DAYS, needs=_needs, remains=_archived, remains_need=partial(_receipt_needs, market)
+        days=RESULT_DAYS, needs=_needs, remains=_pack_for_archive, remains_need=partial(_receipt_needs, market)
     )
 
 
@@ -36,10 +36,10 @@ def outputs_of(state: JobState) -> tuple[Digest, ...]:
     """Return the digests of the results and logs that members have delivered, and of the result's proof."""
     slots = state.current.slots if state.rounds and state.agreement and state.terms.is_joint else ()
     logs = (slot.opening.body.log_digest for slot in slots if slot.opening)
-    return (*delivered(state), *logs, *_proof(state))
+    return (*delivered(state), *logs, *_list_proof_digests(state))
 
 
-def _proof(state: JobState) -> tuple[Digest, ...]:
+def _list_proof_digests(state: JobState) -> tuple[Digest, ...]:
     return (Digest(state.proved.opening.body.evidence),) if state.proved and state.proved.opening else ()
 
 
@@ -57,7 +57,7 @@ def _receipt_needs(market: MarketState, state: JobState) -> Needs:
         with contextlib.suppress(NoNetwork):  # the ledger picks the offers of a contract call, so one may be missing
             statements.append(market.signed_offer(offer))
     outcomes = [arrival.result_digest for arrival in state.arrivals] if state.value.core.effective_call else []
-    plans = [state.value.core.program.digest, *_proof(state)] if state.value.parts or state.proved else []
+    plans = [state.value.core.program.digest, *_list_proof_digests(state)] if state.value.parts or state.proved else []
     return Needs(outcomes + plans, statements, [(ANSWER_ROWS if state.ask else "offer", offer) for offer in offers])
 
 
@@ -68,5 +68,5 @@ def drop_unused_wraps(state: JobState) -> JobState:
     return msgspec.structs.replace(state, wraps=wraps)
 
 
-def _archived(state: JobState) -> bytes:
+def _pack_for_archive(state: JobState) -> bytes:
     return pack(msgspec.structs.replace(drop_unused_wraps(state), cancel_acks=()))

@@ -248,11 +248,11 @@ class Requester(Role):
     def wind_up(self, found: Obligations, turn: Turn) -> None:
         """After a restore, cancel the jobs that began after the backup. Their members can still claim payment."""
         self.paying.wind_up(found, turn)
-        for due in found.due if self.node.drain.is_recovering else ():
-            if due.may_cancel and due.agreement not in self.by_agreement:
-                self.lost.note_cancelled(due.agreement)
-                cancel = Cancel(network=self.node.network, agreement=due.agreement, evidence=())
-                self.node.transactions.post(self, due.agreement, Post(cancel), turn)
+        for obligation in found.due if self.node.drain.is_recovering else ():
+            if obligation.may_cancel and obligation.agreement not in self.by_agreement:
+                self.lost.note_cancelled(obligation.agreement)
+                cancel = Cancel(network=self.node.network, agreement=obligation.agreement, evidence=())
+                self.node.transactions.post(self, obligation.agreement, Post(cancel), turn)
 
     # Messages
 
@@ -263,14 +263,14 @@ class Requester(Role):
             Standing: self.offers.standing,
             **self.juries.message_handlers(),
             ForwardOpening: self._forward_opening,
-            Pulse: self._pulse,
-            MemberEvidence: self._evidence,
-            LogPart: self._log_part,
+            Pulse: self._on_pulse,
+            MemberEvidence: self._on_evidence,
+            LogPart: self._on_log_part,
             **self.asks.message_handlers(),
-            **dict.fromkeys(FROM_MEMBERS, self._heard),
+            **dict.fromkeys(FROM_MEMBERS, self._on_member_message),
         }
 
-    def _heard(self, message: Message, turn: Turn) -> None:
+    def _on_member_message(self, message: Message, turn: Turn) -> None:
         """Pass a member's message to the state machine of its job."""
         value: Any = decode(message.body, VALUES[message.type_tag])
         job_id = self.by_agreement.get(value.agreement)
@@ -298,11 +298,11 @@ class Requester(Role):
                 self._forwarded[route] = None
                 turn.send(request.receiver, slot.opening, after_save=False)
 
-    def _evidence(self, message: Message, turn: Turn) -> None:
+    def _on_evidence(self, message: Message, turn: Turn) -> None:
         self.challenges.take(message.sender, decode(message.body, MemberEvidence))
-        self._heard(message, turn)
+        self._on_member_message(message, turn)
 
-    def _pulse(self, message: Message, turn: Turn) -> None:
+    def _on_pulse(self, message: Message, turn: Turn) -> None:
         """Record a member's heartbeat. If the job no longer needs the member, it has missed its order to stop and might
         run for a day, so send the order again."""
         pulse = decode(message.body, Pulse)
@@ -312,10 +312,10 @@ class Requester(Role):
                 message.sender, CancelOrder(network=self.node.network, agreement=pulse.agreement), after_save=True
             )
         elif state.stage == "round" and find_slot(state.current, message.sender):
-            questions = self.live.pulse(state, message.sender, pulse, self.node.now())
-            self._carry_out(state.job_id, tuple(questions), turn)
+            requests = self.live.pulse(state, message.sender, pulse, self.node.now())
+            self._carry_out(state.job_id, tuple(requests), turn)
 
-    def _log_part(self, message: Message, turn: Turn) -> None:
+    def _on_log_part(self, message: Message, turn: Turn) -> None:
         part = decode(message.body, LogPart)
         if job_id := self.by_agreement.get(part.agreement):
             self.live.part(job_id, message.sender, part)
@@ -384,11 +384,11 @@ class Requester(Role):
     def _is_posted_later(self, job: bytes) -> bool:
         return bool(self.jobs.live[job].value.core.effective_call) or self.copies.delays_payment(job)
 
-    async def _post_later(self, job_id: JobId, wish: Post) -> None:
+    async def _post_later(self, job_id: JobId, effect: Post) -> None:
         await self.copies.await_copy(job_id)
         state = self.jobs.live.get(job_id)
         if state is not None:
-            filled = await self.contracts.filled(state, wish) if state.value.core.effective_call else wish
+            filled = await self.contracts.filled(state, effect) if state.value.core.effective_call else effect
             self.node.put(lambda turn: self.node.transactions.post(self, job_id, filled, turn))
 
     def _match_again(self, job_id: JobId, turn: Turn) -> None:
@@ -401,59 +401,59 @@ class Requester(Role):
             if found := self.juries.match(state, turn):
                 self.jobs.step(job_id, found, turn)
             return
-        if through := self.paying.match(state):
-            self.jobs.step(job_id, through, turn)
+        if channel_match := self.paying.match(state):
+            self.jobs.step(job_id, channel_match, turn)
             return
         if self.finder.is_looking(state.value.core):
             return
         if state.value.core.buy:
-            wish, listings, scores = self.market.market_for(
+            effect, listings, scores = self.market.market_for(
                 state, self.jobs.live.values(), self.node.ports.clock.now_ms()
             )
             asked = sellers(state.value.core, listings, self.reservations, self._friends.own_debts)
             self.jobs.step(
-                job_id, self.asks.match(wish, asked, scores, turn) if isinstance(asked, tuple) else asked, turn
+                job_id, self.asks.match(effect, asked, scores, turn) if isinstance(asked, tuple) else asked, turn
             )
             return
         call = state.value.core.call
         panel = self.contracts.panel_prices(call.contract) if call else ()
         if call and panel is None:
             # Request the contract's prices. They should have arrived when the job retries its match.
-            ask = AskContract(network=self.node.network, contract=call.contract, accounts=())
-            turn.send(self.node.ports.chain.address, ask, after_save=False)
+            query = AskContract(network=self.node.network, contract=call.contract, accounts=())
+            turn.send(self.node.ports.chain.address, query, after_save=False)
             return
         event = self.market.match(state, self.jobs.live.values(), self.node.ports.clock.now_ms(), panel or ())
         self.jobs.step(job_id, event, turn)
 
     def _build_tick(self) -> Tick:
-        there = self.node.peers() | {self.node.node_id}
-        island = None if self.node.validator_history.newest.carried_by(there) else there
-        return Tick(self.node.heard, self.node.presence.departed, island, there)
+        reachable = self.node.peers() | {self.node.node_id}
+        island = None if self.node.validator_history.newest.carried_by(reachable) else reachable
+        return Tick(self.node.heard, self.node.presence.departed, island, reachable)
 
-    def _sources(self, job_id: JobId, wish: Fetch) -> tuple[NodeId, ...]:
+    def _list_sources(self, job_id: JobId, effect: Fetch) -> tuple[NodeId, ...]:
         """Return the nodes to download from. If a member forced the settlement, the ledger has its result too."""
         state = self.jobs.live.get(job_id)
         is_forced = state is not None and state.settled is not None and state.settled.cause == "force"
         if not is_forced:
-            return wish.sources
+            return effect.sources
         ledger = sorted(self.node.validator_history.newest.accounts)  # a sequencer counts as the only validator
-        return tuple(dict.fromkeys((*wish.sources, *ledger)))
+        return tuple(dict.fromkeys((*effect.sources, *ledger)))
 
-    async def _download(self, job_id: JobId, wish: Fetch) -> None:
-        wanted = tuple(digest for digest in wish.digests if digest != EMPTY_BLOB)
+    async def _download(self, job_id: JobId, effect: Fetch) -> None:
+        wanted = tuple(digest for digest in effect.digests if digest != EMPTY_BLOB)
         allowed = FetchLimits(cap_of_results(self.jobs.live.get(job_id)))
-        missing = await self.node.fetcher.fetch(wanted, self._sources(job_id, wish), allowed=allowed)
-        self._stored(job_id, tuple(digest for digest in wish.digests if digest not in missing))
+        missing = await self.node.fetcher.fetch(wanted, self._list_sources(job_id, effect), allowed=allowed)
+        self._report_stored(job_id, tuple(digest for digest in effect.digests if digest not in missing))
 
-    async def _download_for_tenant(self, job_id: JobId, wish: Fetch, kept: set[Digest]) -> None:
+    async def _download_for_tenant(self, job_id: JobId, effect: Fetch, kept: set[Digest]) -> None:
         """Download a tenant's result. The member must send even the blobs that this node already has, because it could
         otherwise expose another tenant's blob by naming its digest."""
-        fetcher, (member,) = self.node.fetcher, wish.sources
-        wanted = [digest for digest in wish.digests if digest not in kept]
+        fetcher, (member,) = self.node.fetcher, effect.sources
+        wanted = [digest for digest in effect.digests if digest not in kept]
         known = [digest for digest in wanted if digest in fetcher.under_way or await fetcher.store.has(digest)]
         cap = cap_of_results(self.jobs.live.get(job_id))
         if (
-            await fetcher.fetch(wanted, self._sources(job_id, wish), allowed=FetchLimits(cap))
+            await fetcher.fetch(wanted, self._list_sources(job_id, effect), allowed=FetchLimits(cap))
             or (job_id, member) in self._proving
         ):
             return
@@ -465,9 +465,9 @@ class Requester(Role):
                     return
         finally:
             self._proving.discard((job_id, member))
-        self._stored(job_id, wish.digests)
+        self._report_stored(job_id, effect.digests)
 
-    def _stored(self, job_id: JobId, digests: tuple[Digest, ...]) -> None:
+    def _report_stored(self, job_id: JobId, digests: tuple[Digest, ...]) -> None:
         self.node.put(lambda turn: self.jobs.step(job_id, Stored(digests), turn))
 
     # The ledger
@@ -553,9 +553,9 @@ class Waiting:
                 self._leave(waiter, job)
 
     def _leave(self, waiter: _Waiter, job: JobId) -> None:
-        there = self._by_job[job]
-        there.discard(waiter)
-        if not there:
+        waiters = self._by_job[job]
+        waiters.discard(waiter)
+        if not waiters:
             del self._by_job[job]
 
 

@@ -110,8 +110,8 @@ def error_of(state: JobState) -> QuorateError:
     kind = getattr(errors, state.error, None)
     if not (isinstance(kind, type) and issubclass(kind, QuorateError)):
         kind = JobError
-    said, fix = errors.cause_and_fix(state.detail)
-    return kind(said or state.state, field="job", fix=fix or ADVICE.get(state.error, ""))
+    message, fix = errors.cause_and_fix(state.detail)
+    return kind(message or state.state, field="job", fix=fix or ADVICE.get(state.error, ""))
 
 
 def receipt(
@@ -298,10 +298,10 @@ def replied_in(state: JobState) -> int:
     if not state.rounds:
         return 0
     opened = state.current.close is not None
-    return sum(_replied(slot, opened) for slot in state.current.live)
+    return sum(_has_replied(slot, opened) for slot in state.current.live)
 
 
-def _replied(slot: Slot, opened: bool) -> bool:
+def _has_replied(slot: Slot, opened: bool) -> bool:
     return (slot.opening if opened else slot.commit) is not None
 
 

@@ -33,8 +33,8 @@ class WheelRelay:
         self._node = requester.node
         self._blob_access = requester.blob_access
         self._files = files
-        self._is_coming: dict[PinnedPackage, bool] = {}
-        self._places = asyncio.Semaphore(DOWNLOADS_MAX)
+        self._is_downloading: dict[PinnedPackage, bool] = {}
+        self._semaphore = asyncio.Semaphore(DOWNLOADS_MAX)
 
     async def read_range(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
         for lock in list(self._blob_access.locks):
@@ -44,7 +44,7 @@ class WheelRelay:
                 is_lent = self._files.is_public(sha256) or not all(map(self._requester.is_of_tenant, jobs))
                 if is_lent and os.path.exists(self._files.path(sha256)):
                     return await file_range(self._files, sha256, offset, size)
-                return b"" if self._is_ordered(lock, package) else None
+                return b"" if self._ensure_download(lock, package) else None
         return None
 
     async def _find_package(self, lock: Digest, sha256: bytes) -> PinnedPackage | None:
@@ -57,24 +57,24 @@ class WheelRelay:
                 return next((package for package in needed if package.sha256 == sha256), None)
         return None
 
-    def _is_ordered(self, lock: Digest, package: PinnedPackage) -> bool:
+    def _ensure_download(self, lock: Digest, package: PinnedPackage) -> bool:
         """Start the download unless it is running or has just failed. Return whether it is running."""
-        if package not in self._is_coming:
-            self._is_coming[package] = True
+        if package not in self._is_downloading:
+            self._is_downloading[package] = True
             self._node.spawn_contained(lock, self._download(lock, package))
-        return self._is_coming[package]
+        return self._is_downloading[package]
 
     async def _download(self, lock: Digest, package: PinnedPackage) -> None:
         try:
-            async with self._places:
+            async with self._semaphore:
                 task = asyncio.ensure_future(self._files.fetch(package))
                 await wait_while(lambda: lock in self._blob_access.locks, task)
             if not task.cancel():
                 task.result()
-        except (QuorateError, OSError) as fault:
-            log.info("a provider needs %s, but this node could not download it: %s", package.file_name, fault)
+        except (QuorateError, OSError) as error:
+            log.info("a provider needs %s, but this node could not download it: %s", package.file_name, error)
         finally:
-            self._is_coming[package] = False
+            self._is_downloading[package] = False
             # If the download stopped because its job ended, allow another job to retry at once.
             pause_s = FAILURE_S if lock in self._blob_access.locks else 0
-            asyncio.get_running_loop().call_later(pause_s, self._is_coming.pop, package)
+            asyncio.get_running_loop().call_later(pause_s, self._is_downloading.pop, package)

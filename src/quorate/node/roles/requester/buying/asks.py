@@ -73,7 +73,7 @@ class Asks:
         self.machines = Machines(node, ASKING, self._carry_out, self._changed)
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
-        return {Bid: self._bid, AskReply: self._reply}
+        return {Bid: self._on_bid, AskReply: self._on_reply}
 
     def published(self) -> list[Ask]:
         """Return the public auctions that are still open."""
@@ -85,19 +85,19 @@ class Asks:
         """Advance the ask of a job with `buy`, and return the match result. `listings` are the standing offers."""
         core, now = request.job.core, request.now_ms
         assert core.buy is not None
-        key = self._of_job.get(request.job_id) or self._seat(request.job_id, core, turn)
+        key = self._of_job.get(request.job_id) or self._join_batch(request.job_id, core, turn)
         state = self.machines.live[key] if key else None
         if state is not None and state.stage == "answered":
             found = award(request, state, scores)
             if isinstance(found, Match) and state.ask.is_sealed and state.ask.price_micro and not core.buy.price_micro:
                 self.won_per_mille = 1000 * highest_winning(request, state, found) // state.ask.price_micro
-            return self._awarded(found, state, now, turn)
+            return self._record_award(found, state, now, turn)
         notes: tuple[Note, ...] = ()
         if state is None or (state.is_public and state.stage == "asking"):
             fit = match(at_any_price(request), listings, scores)
             notes = _notes(fit.removed, now)
             if isinstance(fit, Match):
-                key = key or self._begin(request, core.buy, _dearest(request, fit, listings), turn)
+                key = key or self._begin(request, core.buy, _find_highest_price(request, fit, listings), turn)
                 self.machines.step(key, Invited(_bidders(fit, scores)), turn)
             elif state is None:
                 return Unmatched(fit.error, fit.detail, notes)
@@ -123,7 +123,7 @@ class Asks:
             if key and one.provider.hex()[:16] == answer.detail:
                 self.machines.step(key, Struck(one.provider, "has no standing offer on the ledger any more"), turn)
 
-    def _seat(self, job: JobId, core: JobCore, turn: Turn) -> bytes:
+    def _join_batch(self, job: JobId, core: JobCore, turn: Turn) -> bytes:
         """Add the job to a batch auction of similar jobs that has room. Return the auction's key, or b"" if none
         has."""
         if core.buy is None or core.buy.jobs == 1:
@@ -136,7 +136,7 @@ class Asks:
                 return key
         return b""
 
-    def _begin(self, request: MatchRequest, buy: Buy, dearest_micro: int, turn: Turn) -> bytes:
+    def _begin(self, request: MatchRequest, buy: Buy, highest_micro: int, turn: Turn) -> bytes:
         node, core = self._node, request.job.core
         closes_ms = request.now_ms + buy.answer_ms
         holds_ms = buyer.OPENING_MS + (HOLDS_MS if buy.jobs == 1 else BATCH_HOLDS_MS)
@@ -155,7 +155,7 @@ class Asks:
             nonce=node.ports.entropy.draw(32),
         )
         if ask.is_sealed:  # so that an auction never costs more than the standing prices could
-            limit = min(dearest_micro, buy.price_micro or dearest_micro)
+            limit = min(highest_micro, buy.price_micro or highest_micro)
             ask = msgspec.structs.replace(ask, price_micro=MicroCredits(limit))
         return self._open(ask, turn, request)
 
@@ -174,7 +174,7 @@ class Asks:
         self.machines.begin(key, state, (), turn)
         return key
 
-    def _awarded(self, found: Match | NoMatch, state: AskState, now: Millis, turn: Turn) -> Matched | Unmatched:
+    def _record_award(self, found: Match | NoMatch, state: AskState, now: Millis, turn: Turn) -> Matched | Unmatched:
         notes = _notes(found.removed, now)
         if isinstance(found, NoMatch):
             return Unmatched(found.error, found.detail, notes, is_final=True)
@@ -185,17 +185,17 @@ class Asks:
             self._node.expiry_index.use([(ANSWER_ROWS, entry.offer), *self._node.evidence.things((signed,))], KEPT_DAYS)
         ask, asked = state.ask, len(state.bidders)
         seat = f", one of {ask.jobs} jobs" if ask.jobs > 1 else ""
-        told = (
+        summary = (
             f"buy {ask.way} {value_digest(ask).hex()[:8]}{seat}: {len(of_provider)} of {asked} providers made an offer"
         )
-        return Matched(found.agreement, found.roster, (*notes, Note(now, told)), ask, tuple(offers))
+        return Matched(found.agreement, found.roster, (*notes, Note(now, summary)), ask, tuple(offers))
 
-    def _bid(self, message: Message, turn: Turn) -> None:
+    def _on_bid(self, message: Message, turn: Turn) -> None:
         bid = decode(message.body, Bid)
         if bid.ask in self.machines.live and (bid.provider, bid.network) == (message.sender, self._node.network):
             self.machines.step(bid.ask, Spoken(message.sender, bid), turn)
 
-    def _reply(self, message: Message, turn: Turn) -> None:
+    def _on_reply(self, message: Message, turn: Turn) -> None:
         reply = decode(message.body, AskReply)
         if reply.ask not in self.machines.live:
             return
@@ -239,7 +239,7 @@ def _bidders(fit: Match, scores: Scores) -> tuple[Bidder, ...]:
     )
 
 
-def _dearest(request: MatchRequest, fit: Match, listings: tuple[Listing, ...]) -> int:
+def _find_highest_price(request: MatchRequest, fit: Match, listings: tuple[Listing, ...]) -> int:
     named = {entry.offer for entry in fit.roster.entries}
     each = (prices_for(request.job.core, one.offer) for one in listings if one.digest in named)
     return max(job_price_at_most(prices, request.job) for prices in each)
