@@ -1,4 +1,4 @@
-"""The name under which a node lists a job, and the filter of a list."""
+"""The name under which a node lists a job, and the filter for listing jobs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def checked_name(name: str, field: str = "name") -> str:
 
 
 class JobFilter(NamedTuple):
-    """An empty field admits every job."""
+    """The conditions that a listed job must meet. An empty field matches every job."""
 
     states: frozenset[str]
     text: str
@@ -33,7 +33,7 @@ class JobFilter(NamedTuple):
 
     @classmethod
     def of(cls, state: str, text: str, since_ms: int) -> JobFilter:
-        """`state` has words with commas between them. Raises InvalidField."""
+        """Build a filter from `state`, a comma-separated list of states. Raise InvalidField for invalid input."""
         states = set(state.split(",") if state else ())
         if unknown := states.difference(STATE_WORDS):
             limit, fix = ", ".join(STATE_WORDS), "pass states such as failed,timed_out"
@@ -42,6 +42,6 @@ class JobFilter(NamedTuple):
         return cls(frozenset(states), checked_name(text, "text").casefold(), since_ms)
 
     def admits(self, state: str, name: str, job: bytes) -> bool:
-        """`job` is an id or its beginning. Fewer than four digits would find ids by chance."""
+        """Return whether a job matches. `job` is its id or a prefix; under four digits would match ids by chance."""
         is_named = len(self.text) >= 4 and job.hex().startswith(self.text[: 2 * len(job)])
         return (not self.states or state in self.states) and (is_named or self.text in name.casefold())

@@ -35,21 +35,21 @@ from quorate.model.validators import EvmPublicKey, SeatKeys
 
 DRAW_BLOCKS_MAX = 1
 TERM_MS = 7 * DAY_MS
-"""The longest term of an agreement, unless the founder chooses another one."""
+"""The default for `Genesis.term_ms_max`, the longest term of an agreement."""
 TERM_MS_MAX = 30 * DAY_MS
 CHANNEL_WINDOW_MS = DAY_MS
 PUZZLE_BITS_MAX = 40
 FEE_PER_MILLE_MAX = 100
 SCORE_AT_START = 500
-"""The score of a new operator, of 10,000. With a higher gate, nobody could ever begin."""
+"""A new operator's reputation, out of 10,000. A higher `reputation_gate` would exclude every new operator."""
 LIMITS_MAX = JobLimits(memory_bytes=4096 * MIB, fuel=Fuel(10**15), run_ms=Millis(DAY_MS), output_bytes=64 * MIB)
-"""The highest limits of every job but a native one of the second edition, which may have more memory and output: see
-`NEW_NETWORK_LIMITS`. No job has more time: a day, and fuel for about as long (a second takes up to 10^10). These are
-also the caps of networks that were founded before release 0.4.0."""
+"""The highest limits of a job. Only native jobs of the second edition may have more memory and output (see
+`NEW_NETWORK_LIMITS`). No job runs longer than a day, and the fuel lasts about as long (a second uses up to 10^10).
+These are also the caps of networks that were founded before release 0.4.0."""
 NEW_NETWORK_LIMITS = msgspec.structs.replace(
     LIMITS_MAX, memory_bytes=LARGE_MEMORY_BYTES_MAX, output_bytes=DATA_BYTES_MAX
 )
-"""The caps of a new network. They can never be changed, so they leave memory and output to the providers' offers."""
+"""The caps of a new network. Caps can never change, so memory and output are in effect limited only by offers."""
 
 
 class GenesisAccount(Part, frozen=True):
@@ -66,11 +66,11 @@ class GenesisAccount(Part, frozen=True):
 
 
 class Joining(Part, frozen=True):
-    """How members join. Only `authority` admits them. `treasury` lends `stake_micro` to each invited provider or
-    validator, and gives `credits_micro` to the user of each invited node, and `provider_credits_micro` to each invited
-    provider. Both are accounts of the genesis. If `puzzle_bits` is not 0, the authority also admits without an
-    invitation, for a puzzle of this difficulty. If there are `governors`, they take the place of `authority`, decide by
-    so many `approvals`, and have the balance of `treasury` in common."""
+    """The rules for joining the network. `authority` admits members and `treasury` funds them; both are accounts of the
+    genesis. The treasury lends `stake_micro` to each invited provider or validator, and gives `credits_micro` to the
+    user of each invited node and `provider_credits_micro` to each invited provider. If `puzzle_bits` is not 0, a proof
+    of work of this difficulty can replace an invitation. If there are `governors`, they replace `authority` and control
+    the treasury together; a decision needs `approvals` of them."""
 
     authority: Node
     treasury: Node
@@ -82,7 +82,7 @@ class Joining(Part, frozen=True):
     approvals: Annotated[Small, Since(10)] = 1
 
     def funds(self, role: str, *, has_user: bool) -> tuple[MicroCredits, MicroCredits]:
-        """The stake and the credits of an invited newcomer."""
+        """Return the stake and the credits that an invited new member receives."""
         stake = self.stake_micro if role in ("provider", "validator") else 0
         gift = self.credits_micro if has_user else self.provider_credits_micro if role == "provider" else 0
         return MicroCredits(stake), MicroCredits(gift)
@@ -98,12 +98,12 @@ class Caps(Part, frozen=True):
 
     @property
     def blob_bytes(self) -> int:
-        """The size of the largest blob: a program or an input, with more than sealing can add to it."""
+        """The maximum size of a blob: the largest program or input, plus a margin for the overhead of sealing."""
         return max(self.program_bytes, self.input_bytes) + MIB
 
 
 class Windows(Part, frozen=True):
-    """The windows of a forced round, in milliseconds of block time: members first commit, then open."""
+    """The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel."""
 
     commit_ms: Ms
     reveal_ms: Ms
@@ -111,19 +111,22 @@ class Windows(Part, frozen=True):
 
 
 class Genesis(Value, frozen=True, tag="genesis"):
-    """The rules of a network. `version` is its first protocol. `ledger` has the keys that sign checkpoints.
-    If they are validators, `validators` has their other keys, in the same order; it is empty for a sequencer.
-    With `sequencer_evm`, a sequencer signs receipts for EVM contracts.
-    `suites` has the accepted signature suites. `threshold` is the fraction of members that must agree if a job names no
-    number, such as (7, 10); the number is rounded up. `reputation_gate` is the lowest reputation, of 10,000, with which
-    a provider may be drawn. Providers give `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the
-    price of one KiB that the ledger keeps for ever: contracts pay it when they are deployed, and 0 makes that free.
-    `draw_blocks` says which block gives the beacon of an escrow: 0 the one with its transaction, 1 the next one.
-    `epoch_ms` is the length of an epoch for contracts. `seed` makes each genesis unique. `term_ms_max` is the longest
-    term of an agreement; stake takes a day longer to come back. With `hubs`, nodes talk through some public nodes, and
-    not each with each. After a payer has closed a channel, the payee has `channel_window_ms` to show a higher
-    voucher. `verifier` is the digest of the file with which the proofs of jobs are made and checked. A network without
-    one has no proof `stark`. `contracts` are there from the start."""
+    """The initial configuration of a network.
+
+    - `version` is the first protocol. `seed` makes each genesis unique. `suites` are the accepted signature suites.
+    - `ledger` has the keys that sign checkpoints. `validators` has each validator's other keys, in the same order, and
+      is empty for a sequencer. With `sequencer_evm`, a sequencer signs receipts for EVM contracts.
+    - `threshold` is the fraction of members that must agree by default, such as (7, 10). The count is rounded up.
+    - `reputation_gate` is the lowest reputation, out of 10,000, with which a provider may be drawn.
+    - Providers pay `fee_per_mille` of their earnings into a pool for rewards.
+    - Deploying a contract costs `kibibyte_micro` for each KiB that the ledger keeps permanently. It may be 0.
+    - `draw_blocks` selects the block that gives an escrow its beacon: 0 for the block that opens it, 1 for the next.
+    - `contracts` exist from the start. `epoch_ms` is the length of an epoch for contracts.
+    - `term_ms_max` is the longest term of an agreement. Withdrawing stake takes a day longer than that.
+    - With `hubs`, nodes communicate through a few public nodes, instead of directly.
+    - After a payer has closed a channel, the payee has `channel_window_ms` to present a higher voucher.
+    - `verifier` is the digest of the file that makes and checks proofs of jobs. The proof method `stark` requires it.
+    """
 
     version: Count
     name: Word
@@ -167,7 +170,7 @@ class Genesis(Value, frozen=True, tag="genesis"):
 
 
 def read_genesis(data: bytes) -> Genesis:
-    """The genesis in `data`. The version is checked first, because another version may have other fields."""
+    """Decode a genesis. The version is checked first, because another version may have other fields."""
     version = entry_in(data, "version")
     if isinstance(version, int):
         require_spoken(version)
@@ -176,9 +179,9 @@ def read_genesis(data: bytes) -> Genesis:
 
 class Checkpoint(Value, frozen=True, tag="checkpoint"):
     """The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state`
-    is the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0.
-    `protocol` is in force after that block. A checkpoint gets no further field, because a node that is too old learns
-    by it that it must stop."""
+    is the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0. `protocol`
+    is the protocol in force after that block. No field may ever be added, because an outdated node must still be able
+    to decode a checkpoint to learn that it has to stop."""
 
     network: Hash
     era: Count
@@ -191,7 +194,7 @@ class Checkpoint(Value, frozen=True, tag="checkpoint"):
 
 
 def check_caps(job: Job, genesis: Genesis) -> None:
-    """Raises AboveCap or TooLarge if the job exceeds a cap of the network."""
+    """Raise AboveCap or TooLarge if the job exceeds a cap of the network."""
     caps, core = genesis.caps, job.core
     asked = {name: (getattr(core.limits, name), getattr(caps.limits, name)) for name in core.limits.__struct_fields__}
     asked["replicas"] = (core.proof.replicas, caps.replicas)
@@ -218,7 +221,7 @@ def check_caps(job: Job, genesis: Genesis) -> None:
 
 
 def _with_unit(field: str, value: int) -> str:
-    """A limit of a job as people say it. The units are those of the command line."""
+    """Format a job's limit in the unit that the command line uses for it."""
     if field.endswith("_ms"):
         return f"{value / 1000:.10g} s"
     for name, unit, factor in (("memory_bytes", "MiB", MIB), ("output_bytes", "KiB", KIB)):

@@ -1,4 +1,4 @@
-"""Who belongs to a network: the events by which members come and go, and the messages that bring them to every node."""
+"""The ledger events for members that join or leave a network, and the messages that distribute them to all nodes."""
 
 import re
 from typing import Annotated
@@ -12,19 +12,19 @@ from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import Count, Hash, Micro, Ms, Node, Word
 
 UNINVITED = "uninvited"
-"""The operator and the neighbourhood of everybody who joins for a puzzle. One person can solve many puzzles, so all of
-them together get one place in a job."""
+"""The operator and neighbourhood of every member that joins by proof of work, without an invitation. One person can
+join many times this way, so all such members together get at most one place in a job's cohort."""
 DIRECT_MEMBERS_MAX = 256
-"""Without hubs, each node has a connection and access rules for every other one, and renews all when one joins."""
+"""The member limit without hubs: each node connects to every other, and renews all access rules when one joins."""
 MEMBERS_MAX = 4096
 NEWS_MAX = 32
 ID_DIGITS_MIN = 8
-"""So many digits of an id are shown, and may stand for it."""
+"""The number of leading digits of an id that are displayed, and that are accepted in place of the full id."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
 def is_name(text: str) -> bool:
-    """Whether `text` may name a member, an operator or a neighbourhood. Such words are printed on others' terminals."""
+    """Return whether `text` is a valid, safely printable name for a member, an operator or a neighbourhood."""
     return _NAME.fullmatch(text) is not None
 
 
@@ -37,9 +37,9 @@ def check_name(text: str, field: str) -> None:
 
 
 class Joined(Value, frozen=True, tag="joined"):
-    """Ledger event: a governor has admitted `account`. The treasury has lent it `stake_micro`, and given
-    `credits_micro` to its `user`, or else to itself. `number` counts the changes of members, from 1, so that a node
-    notices a gap."""
+    """Ledger event: a governor has admitted `account`. The treasury has lent it `stake_micro`, and has given
+    `credits_micro` to its `user`, or to the account itself if it has none. `number` counts the membership changes from
+    1, so that a node can detect a gap."""
 
     network: Hash
     number: Count
@@ -57,8 +57,8 @@ class Joined(Value, frozen=True, tag="joined"):
 
 
 class Removed(Value, frozen=True, tag="removed"):
-    """Ledger event: `account` is no member any more, `by` its own wish or that of the governors. `stake_micro` of its
-    own come back until `due_ms`. `number` counts the changes of members."""
+    """Ledger event: `account` is no longer a member, `by` its own decision or that of the governors. It gets its own
+    stake, `stake_micro`, back by `due_ms`. `number` counts the membership changes."""
 
     network: Hash
     number: Count
@@ -71,14 +71,14 @@ class Removed(Value, frozen=True, tag="removed"):
 
 
 class AskMembers(Value, frozen=True, tag="ask_members"):
-    """A node has saved the first `known` changes of members, and asks for the following ones."""
+    """A request for the membership changes after the first `known`, which the node has already saved."""
 
     network: Hash
     known: Count
 
 
 class MemberNews(Value, frozen=True, tag="member_news"):
-    """Changes of members, in order, each with its proof."""
+    """A list of membership changes, in order, each with its proof."""
 
     network: Hash
     changes: Annotated[tuple[Proven, ...], msgspec.Meta(max_length=NEWS_MAX)]

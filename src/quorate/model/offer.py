@@ -1,5 +1,5 @@
-"""Offer: a signed promise of a provider, with its abilities and its prices. The provider measures its abilities in a
-self-test when it starts (protocol message 1)."""
+"""A provider's signed statement of its capabilities and prices (protocol message 1). The provider measures its
+capabilities in a self-test when it starts."""
 
 from __future__ import annotations
 
@@ -37,40 +37,40 @@ TIER_CLASSES = {"light": "Community", "full": "Gateway"}
 SIM_ENCLAVE: Final = "sim-enclave"
 """The family of the simulated enclave. It is also its capability, and the word with which a job allows it."""
 ON_RAY = "runs-on:ray"
-"""Among the capabilities of a provider whose guests run on a Ray cluster."""
+"""The capability that marks a provider whose guests run on a Ray cluster."""
 RAY_WEAKENS = (
     "Programs, inputs and results cross the cluster unsealed. Whoever can use the cluster can read and change them, "
     "and can take the provider's keys, because Ray unpickles what it gets."
 )
 GPU_JAIL = ("weaker_gpu_jail",)
-"""What a function on a GPU has instead of the usual jail layers."""
+"""The isolation that a function on a GPU reports instead of the usual jail layers."""
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 FUNCTIONS_MAX = 16
 CAPABILITIES_MAX = 48
-"""Each function of an offer counts as one. Released nodes refuse an offer with more."""
+"""Each function of an offer counts as one capability. Earlier releases refuse an offer with more."""
 CREDENTIALS_MAX = 4
 PRICED_ROWS = CLASSES[1:]
-"""The classes of table that have a price. A smaller table costs as much as the first."""
+"""The sizes of a proof's table, in rows, that have a price. A smaller table costs as much as the first size."""
 
 
 @cache
 def tiers_of(device_class: str) -> tuple[str, ...]:
-    """The tiers of WebAssembly that a device of this class may offer."""
+    """Return the tiers of WebAssembly that a device of this class may offer."""
     rank = DEVICE_CLASSES.index(device_class)
     return tuple(tier for tier, least in TIER_CLASSES.items() if rank >= DEVICE_CLASSES.index(least))
 
 
 def enclave_classes(family: str) -> tuple[str, ...]:
-    """The device classes that may offer an enclave. A real one needs a server. The simulation needs no special
-    hardware, but no microcontroller or small board may offer it either."""
+    """Return the device classes that may offer an enclave of this family. A real enclave needs a server. The simulation
+    needs no special hardware, but is not allowed on microcontrollers and small boards either."""
     return DEVICE_CLASSES[DEVICE_CLASSES.index("Gateway" if family == SIM_ENCLAVE else "Inference") :]
 
 
 class Prices(Part, frozen=True):
-    """Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a
-    quorum (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What
-    does not apply is 0. `prove_micro` is the price of a proof for each class of table: 2^10, 2^12, 2^14, 2^16 and 2^18
-    rows. It is empty unless the provider has proved and verified in its self-test."""
+    """Prices in micro-credits: for a run, for each 10^6 fuel (rounded up), and for a valid opening in a round without a
+    quorum (R6). A function call is also charged per minute, and per mebibyte of input and result. Prices that do not
+    apply are 0. `prove_micro` has the price of a proof for each table size: 2^10, 2^12, 2^14, 2^16 and 2^18 rows. It is
+    empty unless the provider has made and verified a proof in its self-test."""
 
     base_micro: Micro
     per_mega_fuel_micro: Micro
@@ -80,7 +80,7 @@ class Prices(Part, frozen=True):
     prove_micro: Annotated[tuple[Micro, ...], msgspec.Meta(max_length=len(PRICED_ROWS))]
 
     def __post_init__(self) -> None:
-        """`prove_micro` is empty, or has five amounts that never fall."""
+        """`prove_micro` is empty, or has five amounts that never decrease."""
         amounts = self.prove_micro
         if len(amounts) not in (0, len(PRICED_ROWS)) or tuple(sorted(amounts)) != amounts:
             raise InvalidField(
@@ -91,7 +91,7 @@ class Prices(Part, frozen=True):
             )
 
     def scaled(self, change: Callable[[int], int]) -> Prices:
-        """The prices with `change` applied to each amount."""
+        """Return the prices with `change` applied to each amount."""
         *plain, proofs = msgspec.structs.astuple(self)
         base, mega_fuel, attempt, minute, mebibyte = map(change, plain)
         return prices_of(base, mega_fuel, attempt, minute, mebibyte).proving(map(change, proofs))
@@ -123,12 +123,12 @@ class FunctionOffer(Part, frozen=True):
 
 
 def build_engine(build: bytes) -> str:
-    """How an agreement names the build of a function."""
+    """Return the `engine` string by which an agreement names this build of a function."""
     return f"build {build.hex()[:48]}"
 
 
 class TierPrice(Part, frozen=True):
-    """A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices."""
+    """A privacy tier that the provider offers, and the factor on its prices for that tier, in thousandths."""
 
     name: Word
     per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
@@ -144,8 +144,8 @@ class EnclaveOffer(Part, frozen=True):
 
 
 class HostingOffer(Part, frozen=True):
-    """A provider that keeps services. It signs their slots with the Ed25519 `key`. Its prices are for a minute with a
-    message, for 10^9 of fuel, and for keeping a mebibyte for a day."""
+    """A provider's terms for hosting services. It signs their slots with the Ed25519 `key`. The prices are per minute
+    in which a message arrives, per 10^9 fuel, and per mebibyte stored for a day."""
 
     key: Bytes32
     minute_micro: Micro
@@ -154,19 +154,22 @@ class HostingOffer(Part, frozen=True):
 
 
 class Offer(Value, frozen=True, tag="offer"):
-    """`capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
-    `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on
-    real machines. Only jobs that ask for it use the `enclave`. One guest may have
-    `memory_bytes_max`. Cores, storage, the speed of one guest (`fuel_per_s`) and the bandwidth were measured at the
-    start, and the operator may have lowered them. The bandwidth is that of the machine, not of its line to a peer. With
-    a `device_profile`, the machine holds itself to the memory and speed of a small board; it is not that board.
-    Only `functions` can have a GPU, so `gpu_units` is 0. The offer does not name the operator, because the
-    ledger does. The provider promises to post an offer in `uptime_per_mille` of all hours; 0 promises nothing.
-    `answers` is the digest of an `Ask`, and empty in a standing offer. An offer that answers one serves only that ask,
-    and at most `slots` of its jobs. Each of the `functions` is also a capability, such as `function:search`.
-    `region` is the provider's own word. `credentials` are the digests of blobs with presentations that prove claims.
-    `build` is the provider's own word too: the SHA-256 of the list of its installed files, or empty without a list.
-    `protocol` is the newest one that the provider speaks."""
+    """A provider's signed statement of what it can run, and at what price. The ledger records its operator.
+
+    - `capabilities` lists the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`, and
+      the `functions`, such as `function:search`. Only functions can have a GPU, so `gpu_units` is 0.
+    - `isolation` lists the active jail layers. `simulated` lists simulated components that every job would rely on, and
+      is empty on real machines. The `enclave` is used only by jobs that request it.
+    - `memory_bytes_max` and `fuel_per_s` apply to one guest. Cores, storage, speed and bandwidth (of the machine, not
+      of a link) are measured at startup; the operator may lower them. A `device_profile` imitates a small board's
+      limits.
+    - The provider promises to have an offer posted in `uptime_per_mille` of all hours; 0 promises nothing.
+    - `answers` is the digest of a request for offers (`Ask`), or empty for an offer that is open to all jobs. With a
+      digest, the offer is valid only for that request, and for at most `slots` of its jobs.
+    - `credentials` has the digests of blobs with credential presentations. `region` and `build` are unverified; `build`
+      is the SHA-256 of the list of the provider's installed files, or empty if there is no list.
+    - `protocol` is the newest protocol that the provider supports.
+    """
 
     network: Hash
     provider: Node
@@ -201,18 +204,18 @@ class Offer(Value, frozen=True, tag="offer"):
     protocol: Annotated[Small, Since(10)] = OLDEST
 
     def function_for(self, program: Program) -> FunctionOffer | None:
-        """The function that `program` calls, if it is on offer."""
+        """Return the offered function that `program` calls, or None."""
         called = (program.function, program.digest)
         return next((one for one in self.functions if (one.name, one.id) == called), None) if program.function else None
 
     def engine_for(self, program: Program) -> str:
-        """What computes the result of `program` here. For a function it is its build, so two builds never vote
-        together. Where nobody votes, any build will do."""
+        """Return the name of the engine that would run `program`. For a function it is the build, so that two builds
+        never vote together, or empty if the members do not vote."""
         if (function := self.function_for(program)) is None:
             return self.engine
         return build_engine(function.build) if program.needs_one_build else ""
 
     @property
     def simulated_parts(self) -> tuple[str, ...]:
-        """Also those that only some jobs use."""
+        """All simulated components, including the enclave, which only some jobs use."""
         return (*self.simulated, *(word for word in self.capabilities if word == SIM_ENCLAVE))

@@ -1,5 +1,5 @@
-"""Outcome: how a job ended, for its requester. Receipt: the evidence for it, which can be verified offline (protocol
-message 12, R11)."""
+"""The outcome, which reports to the requester how a job ended, and the receipt, which is the evidence for it and can be
+verified offline (protocol message 12, R11)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ENDINGS: frozenset[str] = frozenset(get_args(Ending))
 
 
 def ending_of(vote: Vote) -> Ending:
-    """How a job ends whose members agree on `vote`. If the program failed, so has the job, although it is paid for."""
+    """Return the job's final state if its members agree on `vote`. A failed program fails the job, but is paid for."""
     return "completed" if vote.status == RunStatus.SUCCESS else "failed"
 
 

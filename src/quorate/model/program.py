@@ -1,4 +1,4 @@
-"""Program: its kind, the BLAKE3-256 digest of its bytes, its entry, and what it needs."""
+"""The description of a job's program: its kind, the BLAKE3-256 digest of its bytes, its entry point and its needs."""
 
 from typing import Annotated, Final, Literal, get_args
 
@@ -16,10 +16,10 @@ DEPENDENCIES_MAX = 16
 GivenWord = Literal["clock", "environment", "files", "random"]
 GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)
 ShownProgram = Annotated[bytes, msgspec.Meta(max_length=PLAN_BYTES_MAX)]
-"""The bytes of a program that others than its members have to check."""
+"""The bytes of a program, where parties other than the job's members have to check it."""
 BYTECODE = "bytecode"
 RUNTIME = "runtime"
-"""The kind of programs that providers install beforehand. An offer names each by the beginning of its digest."""
+"""The kind of program that providers install in advance. An offer names each runtime by a prefix of its digest."""
 CONTAINER = "container"
 PINNED_CONTAINER = "pinned_container"
 NATIVE = "native"
@@ -28,19 +28,22 @@ REPEATABLE: Final = "repeatable"
 LINKED = "wasm:linked"
 """An offer has this capability if its machine has run a program of several modules in the self-test."""
 FIRST_ENGINE, SECOND_ENGINE = 1, 2
-"""The versions of the WebAssembly engine. The second runs all that the first runs, with the same results, and more."""
+"""The versions of the WebAssembly engine. The second supports more, and otherwise gives the results of the first."""
 RUNS_SECOND_ENGINE = "wasm:engine-2"
-"""An offer has this capability if its machine has shown all vectors of the second engine in the self-test."""
+"""An offer has this capability if its machine has passed all test vectors of the second engine in the self-test."""
 
 
 class Program(Value, frozen=True, tag="program"):
-    """`kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a
-    WASM module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
-    declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
-    sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a
-    container is its processor. Its profile is `repeatable` if the requester says that every run gives the same
-    bytes. The bytes and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it.
-    It `needs_second_engine` if it is a component, or if a module has features that the first engine lacks."""
+    """The description of a job's program.
+
+    - `kind` is a name from the registry in `execute/kinds/`, or from that of a newer release.
+    - `profile` is the set of imports that a WASM module may have, or `contract`. It is `repeatable` for a container
+      whose requester declares that every run gives the same bytes, and for a function on which members vote.
+    - For a container, `entry` is the processor architecture. For a function, `entry` and the bytes are its name.
+    - `dependencies` has the sorted digests of all other modules that the program needs, directly or indirectly.
+    - `wasm_tier` is its class of limits. `given` is what it may use besides its arguments and standard streams.
+    - `needs_second_engine` is set for a component, and for a module with features that the first engine lacks.
+    """
 
     kind: Word
     digest: Hash
@@ -86,22 +89,23 @@ class Program(Value, frozen=True, tag="program"):
 
     @property
     def needs_one_build(self) -> bool:
-        """Whether it is a function on which members vote."""
+        """Whether the program is a function on which members vote, so that all must have the same build."""
         return bool(self.function) and self.profile == REPEATABLE
 
     @property
     def may_split(self) -> bool:
-        """Whether its author can make honest members vote differently."""
+        """Whether the program can be nondeterministic, so that honest members may vote differently."""
         return self.kind in (CONTAINER, PINNED_CONTAINER, NATIVE)
 
     @property
     def has_fine_time(self) -> bool:
-        """Whether claims round its processor time in small steps. Receipts of older kinds promise a power of two."""
+        """Whether claims round the processor time in small steps. Older kinds of program round to a power of two."""
         return self.kind == NATIVE
 
     @property
     def capabilities(self) -> tuple[str, ...]:
-        """The capabilities that an offer needs to run this program. One machine runs all bytecode, deployed or not."""
+        """The capabilities that an offer needs to run this program. All bytecode needs the same one, deployed or
+        not."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
         which = {RUNTIME: self.digest.hex()[:16], BYTECODE: "contract"}
         which |= dict.fromkeys((CONTAINER, PINNED_CONTAINER, FUNCTION, NATIVE), self.entry)

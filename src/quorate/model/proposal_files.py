@@ -1,4 +1,4 @@
-"""The files through which a proposer and the owners talk. No node reads them (docs/adr/secret-shares.md)."""
+"""The files that a proposer and the data owners exchange for a job on secret shares (docs/adr/secret-shares.md)."""
 
 from typing import Annotated, ClassVar
 
@@ -16,7 +16,7 @@ from quorate.model.units import KIB, MIB, Bytes32, Count, Hash, KeyBytes, Small,
 
 
 class ProposedColumn(Part, frozen=True):
-    """The plan has the numbers of this column times 10 to the power of `places`, or the indexes of its `categories`."""
+    """An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`."""
 
     name: Word
     places: Annotated[int, msgspec.Meta(ge=0, le=18)]
@@ -24,9 +24,9 @@ class ProposedColumn(Part, frozen=True):
 
 
 class ProposalSheet(Value, frozen=True, tag="proposal_sheet"):
-    """What owners need and operators do not see. `columns` are the inputs of the plan, but the last of each owner. With
-    a `key`, rows are matched by that column. `clip` is 0, or the longest vector of an average, in its last places.
-    With `epsilon_milli` above 0, its owners add noise."""
+    """The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except
+    each owner's last input. Rows are matched by the column `key`, if set. For an average, `clip` is the maximum length
+    of a vector in units of 10^-places (0 for no limit), and owners add noise if `epsilon_milli` is above 0."""
 
     salt: Bytes32
     columns: Annotated[tuple[ProposedColumn, ...], msgspec.Meta(max_length=INPUTS_MAX)]
@@ -36,7 +36,7 @@ class ProposalSheet(Value, frozen=True, tag="proposal_sheet"):
 
 
 class ProposalFile(Value, frozen=True, tag="proposal_file"):
-    """`signature` is the proposer's, over the digest of the proposal."""
+    """The file that the proposer sends to the owners. `signature` is the proposer's, over the proposal's digest."""
 
     size_max: ClassVar[int] = 12 * MIB
 
@@ -47,7 +47,7 @@ class ProposalFile(Value, frozen=True, tag="proposal_file"):
 
 
 class JoinedFile(Value, frozen=True, tag="joined_file"):
-    """An owner's consent, and the sealed parts that it names."""
+    """An owner's consent, and the sealed secret shares that the consent names."""
 
     size_max: ClassVar[int] = PARTS * INPUT_BYTES_MAX
 
@@ -68,14 +68,14 @@ class JobFile(Value, frozen=True, tag="job_file"):
 
 
 class LastWord(Value, frozen=True, tag="last_word"):
-    """An owner's wraps for the three places of a job. Without wraps, it withdraws."""
+    """An owner's final decision: its wrapped keys for the job's three members, or no keys to withdraw."""
 
     proposal: Hash
     wraps: Annotated[tuple[KeyBytes, ...], msgspec.Meta(max_length=PARTS)]
 
 
 class LastWordFile(Value, frozen=True, tag="last_word_file"):
-    """`signature` is the owner's, over the digest of its word."""
+    """The file with an owner's final decision. `signature` is the owner's, over the digest of `word`."""
 
     size_max: ClassVar[int] = 32 * KIB
 

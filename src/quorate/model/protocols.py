@@ -1,7 +1,7 @@
-"""The protocols that this release speaks, and what differs between them (docs/adr/networks.md).
+"""The protocol versions that this release supports, and what differs between them (docs/adr/networks.md).
 
-The protocol in force is state of the ledger. One code base serves all of them: where they differ, it asks `RULES`.
-A released row of that table never changes, because blocks are replayed by the rules of their own height.
+The ledger's state records the protocol in force. One code base serves all versions, and looks up differences in
+`RULES`. A released row of that table never changes, because each block is replayed under the rules of its own height.
 """
 
 from __future__ import annotations
@@ -14,22 +14,24 @@ from quorate.errors import OtherVersion
 
 OLDEST = 9
 NEWEST = 13
-"""New networks begin with it. Once it is released, each further field, transaction or rule needs the next number."""
+"""New networks start with this protocol. Once it is released, any new field, transaction or rule needs a new number."""
 
 
 @dataclass(frozen=True)
 class Since:
-    """Marks a later field, as in `protocol: Annotated[Small, Since(10)] = 9`. Its default means what earlier protocols
-    did. At that default the field is left out, so a value of an earlier protocol keeps its bytes and its digest."""
+    """Marks a field that a later protocol added, as in `protocol: Annotated[Small, Since(10)] = 9`. The default must
+    mean what earlier protocols did. It is omitted when encoding, so that earlier values keep their bytes and
+    digests."""
 
     protocol: int
 
 
 class Rules(NamedTuple):
-    """With `offers_name_protocol`, the ledger takes only offers of providers that speak the protocol in force.
-    Panels and seats are drawn on `engine_at_tie` if exactly half of the operators run it. It is empty for none.
-    No provider offers the `later_kinds` of programs, because other nodes may not know them. A default is what
-    protocol 9 did."""
+    """The behaviours that differ between protocols. Each default is the behaviour of protocol 9.
+    With `offers_name_protocol`, the ledger accepts offers only from providers that support the protocol in force.
+    `engine_at_tie` is the engine chosen for a contract's panel or a service's hosts if exactly half of the operators
+    run it. Providers must not offer the program kinds in `later_kinds`, because other nodes may not support them.
+    """
 
     offers_name_protocol: bool
     engine_at_tie: str
@@ -103,12 +105,12 @@ services. The rules of a released protocol never change."""
 
 
 def rules_among(protocols: Iterable[int]) -> Rules:
-    """The rules in force, as far as the `protocol` of standing offers shows them."""
+    """Return the rules in force, as inferred from the `protocol` fields of the posted offers."""
     return RULES[min(NEWEST, max((OLDEST, *protocols)))]
 
 
 def require_spoken(version: object) -> None:
-    """Raises OtherVersion unless this release speaks the protocol `version`."""
+    """Raise OtherVersion unless this release supports the protocol `version`."""
     if not isinstance(version, int) or version not in RULES:
         raise OtherVersion(
             f"this network speaks version {version}, this program versions {OLDEST} to {NEWEST}",

@@ -11,8 +11,8 @@ Reason = Literal["price", "attempt", "refund", "slash", "deposit", "transfer"]
 
 
 class Payment(Part, frozen=True):
-    """`account` gets `amount_micro` from the escrow. For a slash, the money comes from the stake of `source`; for a
-    transfer, from the contract `source`. A contract's id is also its account, which gets deposits."""
+    """A payment of `amount_micro` from the escrow to `account`. For a slash, the money comes from the stake of
+    `source`; for a transfer, from the contract `source`. Deposits go to a contract's account, which is its id."""
 
     source: Node
     account: Node
@@ -21,20 +21,21 @@ class Payment(Part, frozen=True):
 
 
 class ReputationEvent(Part, frozen=True):
-    """`kind` says what the account did. All but attempted, dissented and cleared change its operator's score. `absent`
-    stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn,
-    with the account's own result. The event `Refuted` then has its new score."""
+    """A record of an account's behaviour. Every `kind` except attempted, dissented and cleared changes its operator's
+    score. Each `absent` counts one hour. An account is `cleared` if a second jury overturns the jury that refuted it
+    and confirms the account's result. The event `Refuted` then carries the new score."""
 
     account: Node
     kind: Literal["agreed", "attempted", "dissented", "withheld", "equivocated", "refuted", "cleared", "absent"]
 
 
 class CallSettled(Part, frozen=True):
-    """How a call ended. `applied`: the head is now `state` at `version`, and the payments include the deposit and the
-    transfers. `read`: the call succeeded and changed nothing. All other calls changed nothing, and their deposits were
-    paid back. `failed`: the members agree that the call failed. `conflict`: another call was settled first.
-    `unpayable`: the call pays an id that no account has. `unseen`: nobody showed the ledger the outcome. `void`: there
-    is no outcome that was accepted and delivered. `state` and `version` are those of the head after the settlement."""
+    """How a contract call ended. `state` and `version` are those of the contract's head after the settlement.
+    `applied`: the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded
+    and changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the
+    call failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has.
+    `unseen`: the outcome was not posted to the ledger. `void`: no outcome was accepted and delivered.
+    """
 
     contract: Hash
     result: Literal["applied", "read", "failed", "conflict", "unpayable", "unseen", "void"]
@@ -43,8 +44,8 @@ class CallSettled(Part, frozen=True):
 
 
 class Settlement(Value, frozen=True, tag="settlement"):
-    """`verdict` is the digest of the verdict that the ledger computed. `cause` is settle, cancel, expire or force.
-    `call` says how the call ended, if the job is one."""
+    """Ledger event: an agreement was settled. `verdict` is the digest of the verdict that the ledger computed. `call`
+    is set for a contract call, and describes how it ended."""
 
     network: Hash
     agreement: Hash

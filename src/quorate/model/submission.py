@@ -1,5 +1,5 @@
-"""The messages between a client and the requester's node. They go through the API, which knows who calls.
-Everything that others must believe is signed."""
+"""The messages between a client and the requester's node. They pass through the API, which authenticates the caller.
+Everything that a third party must be able to verify is signed."""
 
 from typing import Annotated
 
@@ -24,9 +24,9 @@ KeptSecret = Annotated[bytes, msgspec.Meta(max_length=80)]
 
 
 class Order(Part, frozen=True):
-    """One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key.
-    `kept` is the content key of a private job, sealed for the vault of its owner. `wrap` has it for the node itself,
-    and only if the node is to run the job (proof `own`)."""
+    """One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is
+    the content key of a private job, sealed for its owner's vault. `wrap` is the same key wrapped for the node, and is
+    set only if the node runs the job itself (proof method `own`)."""
 
     job: Signed
     key: ClientKey
@@ -36,8 +36,8 @@ class Order(Part, frozen=True):
 
 
 class JobSecrets(Value, frozen=True, tag="job_secrets"):
-    """What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each
-    of `granted` is wrapped for the recipient of a grant."""
+    """The data needed to decrypt a private job. `body` is the job as it was signed. `kept` is its key, sealed for its
+    owner's vault. `granted` has a key wrapped for the recipient of each grant."""
 
     size_max = 8 * MIB
     body: bytes
@@ -47,7 +47,7 @@ class JobSecrets(Value, frozen=True, tag="job_secrets"):
 
 class Submission(Value, frozen=True, tag="submission"):
     """Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks.
-    The answer may wait up to `wait_ms` for the draws of these jobs."""
+    The response may wait up to `wait_ms` for the draws of these jobs."""
 
     size_max = 32 * MIB
     orders: Annotated[tuple[Order, ...], Many]
@@ -69,15 +69,15 @@ class DeployOrder(Value, frozen=True, tag="deploy_order"):
 
 
 class JobIds(Value, frozen=True, tag="job_ids"):
-    """Asks about jobs. The answer may wait up to `wait_ms`."""
+    """A request about several jobs. The response may wait up to `wait_ms`."""
 
     jobs: Annotated[tuple[Job32, ...], Many]
     wait_ms: Count
 
 
 class Await(Value, frozen=True, tag="await"):
-    """Asks for the states of jobs. The answer comes when all jobs have ended (with `final`: are settled), or after
-    `wait_ms`. With `results`, it includes the available results."""
+    """A request for the states of jobs. The node responds when all have ended (with `final`: are settled), or after
+    `wait_ms`. With `results`, the response includes the available results."""
 
     jobs: Annotated[tuple[Job32, ...], Many]
     wait_ms: Count
@@ -109,8 +109,8 @@ class Draws(Value, frozen=True, tag="draws"):
 
 
 class Accepted(Value, frozen=True, tag="accepted"):
-    """The job ids in the order of the submission, and the draws that are known already. The jobs are saved when the
-    client gets this answer."""
+    """The response to a submission, sent once the jobs are saved: their ids in the submitted order, and the draws that
+    are already known."""
 
     size_max = 32 * MIB
     jobs: Annotated[tuple[Job32, ...], Many]
@@ -123,7 +123,7 @@ class MemberWrap(Part, frozen=True):
 
 
 class JobWraps(Part, frozen=True):
-    """For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order."""
+    """One job's wrapped keys. For enclaves, `evidence` has an entry for each non-empty wrap, in the same order."""
 
     job: Job32
     wraps: Annotated[tuple[MemberWrap, ...], Many]
@@ -131,7 +131,7 @@ class JobWraps(Part, frozen=True):
 
 
 class Wraps(Value, frozen=True, tag="wraps"):
-    """The wrapped input keys of several jobs. They are saved when the node has answered. After that, the jobs no longer
+    """The wrapped input keys of several jobs. The node saves them before it responds. After that, the jobs no longer
     need the client."""
 
     size_max = 32 * MIB
@@ -139,9 +139,9 @@ class Wraps(Value, frozen=True, tag="wraps"):
 
 
 class QuoteRequest(Value, frozen=True, tag="quote_request"):
-    """The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
-    `program` is the plan of members that compute together, and empty for other jobs. `input_bytes` is the size of the
-    input as it will be sent. Only the price of a function depends on it; for other jobs it may be 0."""
+    """A request for a price quote. In `core`, the keys and the nonce may be zero. `program` is the plan of a job on
+    secret shares, and otherwise empty. `input_bytes` is the size of the input as it will be sent; it affects only a
+    function's price, and may otherwise be 0. `colluders_per_mille` is the assumed share of colluding providers."""
 
     size_max = 13 * MIB
     core: JobCore

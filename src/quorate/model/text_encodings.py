@@ -1,4 +1,4 @@
-"""Brings the encodings and line ends of a text into one form. `files/saved_text.py` reads files with it."""
+"""Normalizes the encoding and the line endings of text. `files/saved_text.py` uses it to read files."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from typing import TypeAlias
 _Decoder: TypeAlias = Callable[[bytes, str, bool], tuple[str, int]]
 BLOCK_BYTES = 1 << 16
 _WIDE_FORMS = (
-    (rb"\xff\xfe\0\0", codecs.utf_32_le_decode),  # before UTF-16, whose mark is the start of this one
+    (rb"\xff\xfe\0\0", codecs.utf_32_le_decode),  # before UTF-16, whose byte order mark is a prefix of this one
     (rb"\0\0\xfe\xff", codecs.utf_32_be_decode),
     (rb"\xff\xfe|(?:[^\0]\0){2}", codecs.utf_16_le_decode),
     (rb"\xfe\xff|(?:\0[^\0]){2}", codecs.utf_16_be_decode),
 )
-"""The decoders are not looked up by name, because a jailed worker can import nothing."""
+"""The decoders are referenced directly, because a lookup by name needs an import, which a jailed worker cannot do."""
 _CONTROLS = (*range(0x09), *range(0x0E, 0x1A))
-"""They tell binary data that only begins like UTF-16."""
+"""Control characters that identify binary data whose first bytes only look like UTF-16 or UTF-32."""
 
 
 def plain_bytes(data: bytes) -> bytes:
-    """`as_utf8`, with LF for each line end. A lone CR ends a line only in a text without LF: elsewhere, editors
-    disagree on it, and it could turn the rest of a comment into a rule."""
+    """Convert `data` with `as_utf8`, and normalize line endings to LF. A lone CR ends a line only in a text without LF.
+    Elsewhere editors disagree about it, and it could turn the rest of a comment into an active line."""
     data = as_utf8(data)
     if b"\n" not in data:
         return data.replace(b"\r", b"\n")
@@ -32,13 +32,13 @@ def plain_bytes(data: bytes) -> bytes:
 
 
 def as_utf8(data: bytes) -> bytes:
-    """Unicode text as UTF-8 without a byte order mark. All other bytes stay as they are."""
+    """Convert Unicode text to UTF-8 without a byte order mark. Return any other data unchanged."""
     decoder = _wide_decoder(data)
     return b"".join(_converted(data, decoder)) if decoder else data.removeprefix(codecs.BOM_UTF8)
 
 
 def utf8_blocks(data: bytes) -> Iterator[bytes]:
-    """`as_utf8` in pieces, to measure a text without a copy of it."""
+    """Return the result of `as_utf8` in blocks, so that a text can be measured without copying all of it."""
     if decoder := _wide_decoder(data):
         return _converted(data, decoder)
     start = len(codecs.BOM_UTF8) if data.startswith(codecs.BOM_UTF8) else 0

@@ -1,4 +1,5 @@
-"""Transactions: what parties ask of the ledger. Each is signed. Its id is the digest of its body."""
+"""The transactions and queries that parties send to the ledger. A transaction is signed; its id is its body's
+digest."""
 
 from typing import Annotated
 
@@ -22,17 +23,17 @@ POSTED_RESULT_BYTES_MAX = 256 << 10
 RESULT_PART_BYTES = 512 * KIB
 PROVED_INPUT_BYTES_MAX = 64 * KIB
 JOB_PROOF_BYTES_MAX = 1024 * KIB
-"""Input and proof of a job have to fit into one transaction, beside its program."""
+"""A job's input and proof must fit into one transaction, together with its program."""
 EVIDENCE_MAX = 8 * COHORT_MAX * ROUNDS_MAX
 Evidence = Annotated[tuple[Signed, ...], msgspec.Meta(max_length=EVIDENCE_MAX)]
 Openings = Annotated[tuple[Opening, ...], msgspec.Meta(max_length=COHORT_MAX * ROUNDS_MAX)]
 
 
 class Register(Value, frozen=True, tag="register"):
-    """Registers a key bundle as an account. `role` is provider, requester, node or validator. If a governor signs,
-    the account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` names the operators who
-    may work together. The `user` of a node gets an account too. Anybody may register itself without these four, but
-    does not become a member. Where several governors must approve, `invitation` is the id of one that they have."""
+    """Registers a key bundle as an account. `role` is provider, requester, node or validator. If a governor signs, the
+    account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` groups operators that might
+    collude. The `user` of a node gets an account too. Anyone may self-register without these four fields, but does not
+    become a member. If several governors must approve, `invitation` is the id of an invitation that they approved."""
 
     network: Hash
     bundle: KeyBundle
@@ -45,8 +46,8 @@ class Register(Value, frozen=True, tag="register"):
 
 
 class Remove(Value, frozen=True, tag="remove"):
-    """Ends the membership of `account` for ever. The account signs it, or a governor that may decide alone. Its
-    offers end, and all of its stake begins to come back."""
+    """Ends the membership of `account` permanently. The signer is the account, or a governor that may decide alone. The
+    account's offers end, and the withdrawal of all its stake begins."""
 
     network: Hash
     account: Node
@@ -74,7 +75,7 @@ class DepositStake(Value, frozen=True, tag="deposit"):
 
 
 class TakeStake(Value, frozen=True, tag="take_stake"):
-    """Puts stake of the signer on its way back to the free balance. It expires like a transfer."""
+    """Starts a withdrawal from the signer's stake to its free balance. It expires like a transfer."""
 
     network: Hash
     amount_micro: Micro
@@ -98,9 +99,9 @@ class WithdrawOffer(Value, frozen=True, tag="withdraw_offer"):
 
 
 class OpenEscrow(Value, frozen=True, tag="open_escrow"):
-    """Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
-    has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the
-    roster that answer `ask`. They do not stand, so the ledger has not seen them."""
+    """Opens the escrow of an agreement. The requester's node signs the transaction, and thereby the agreement. `job` is
+    signed by the requester. `roster` may be omitted if the ledger already has it. `offers` are the roster's responses
+    to `ask`, a request for offers. They are included because they were never posted on the ledger."""
 
     network: Hash
     job: Signed
@@ -127,15 +128,15 @@ class DrawPanel(Value, frozen=True, tag="draw_panel"):
 
 
 class CallRoll(Value, frozen=True, tag="call_roll"):
-    """Asks the ledger for a roll call. The requester's node of a call sends it if members of the call are silent."""
+    """Starts a roll call: a contract call's members must show that they are online. The requester's node sends it."""
 
     network: Hash
     agreement: Hash
 
 
 class Present(Value, frozen=True, tag="present"):
-    """A member's answer to the roll call of `agreement` that ends at `answer_by_ms`. Since it names the end, it is no
-    copy of an answer to an earlier roll call."""
+    """A member's response to the roll call of `agreement` that ends at `answer_by_ms`. That deadline is included so
+    that a response to an earlier roll call cannot be replayed."""
 
     network: Hash
     agreement: Hash
@@ -176,8 +177,8 @@ SealedOpening = Annotated[bytes, msgspec.Meta(max_length=4096)]
 
 class ForceRound(Value, frozen=True, tag="force_round"):
     """Opens the commit and reveal windows for a round. A member sends it, with its assignment and commitment, if the
-    requester's side stalls or cheats. `sealed_opening` is for the member alone: it gets it back if it loses its store
-    while its bond is at stake. It may be empty."""
+    requester's side stalls or cheats. `sealed_opening` is an optional backup that only the member can decrypt, in case
+    it loses its store while its bond is at stake."""
 
     network: Hash
     agreement: Hash
@@ -207,8 +208,8 @@ class ForceReveal(Value, frozen=True, tag="force_reveal"):
 
 
 class PostResultPart(Value, frozen=True, tag="post_result_part"):
-    """A member shows the ledger a result that is too large for its ForceReveal. `data` lies at `offset` in its result
-    and log, joined. Without data, it asks to begin. The `nonce` tells its attempts apart."""
+    """One part of a member's result that is too large for its ForceReveal. `data` belongs at `offset` in the result
+    followed by the log. A part without data starts an upload. `nonce` distinguishes the member's attempts."""
 
     first_protocol = 10
     network: Hash
@@ -233,8 +234,8 @@ class CloseForced(Value, frozen=True, tag="close_forced"):
 
 
 class ProofFiles(Part, frozen=True):
-    """What it takes to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
-    file that the claim names as its evidence. `proof` is empty for the claim that the run is too long."""
+    """The files needed to check a claim of a job with proof `stark`: the body of the job, its program, its input, and
+    the file that the claim names as its evidence. `proof` is empty for the claim that the run is too long to prove."""
 
     job: Annotated[bytes, msgspec.Meta(max_length=JOB_BYTES_MAX)]
     program: Annotated[bytes, msgspec.Meta(max_length=BYTECODE_BYTES_MAX)]
@@ -243,9 +244,9 @@ class ProofFiles(Part, frozen=True):
 
 
 class CheckProof(Value, frozen=True, tag="check_proof"):
-    """Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged,
-    and the requester's side if the proof does not hold. `opening` opens its signed `commit`. A claim that
-    holds counts as delivered. One that does not costs the member its bond."""
+    """Asks the ledger to check a member's claim, once. The member sends it if its result is not acknowledged, and the
+    requester's side sends it if the proof is invalid. `opening` opens the member's signed `commit`. A valid claim
+    counts as delivered. An invalid claim costs the member its bond."""
 
     network: Hash
     agreement: Hash
@@ -264,13 +265,13 @@ class Equivocation(Value, frozen=True, tag="equivocation"):
 
 
 NOT_NOW = "not_now"
-"""The status of an answer from a ledger that has no room for new work. Nothing is decided: post the transaction again
-later."""
+"""The status with which a ledger responds when it has no room for new work. Nothing was decided, so the sender should
+retry later."""
 
 
 class Answer(Value, frozen=True, tag="answer"):
-    """The ledger's answer to the transaction with digest `transaction`. `status` is the name of a status. The events
-    arrive as `Proven`, which has their proof."""
+    """The ledger's response to the transaction with digest `transaction`. The resulting events arrive separately, as
+    `Proven` values with their proofs."""
 
     network: Hash
     transaction: Hash
@@ -288,9 +289,9 @@ class AskContract(Value, frozen=True, tag="ask_contract"):
 
 
 class Panel(Part, frozen=True):
-    """The present panel of a contract. `members` run the next call: they are the first providers of the draw at
+    """The current panel of a contract. `members` run the next call: they are the first providers of the draw at
     `drawn_ms` that have a valid offer. `prices` has the prices of these offers, in the same order. The agreement of a
-    call must cover them. If `due`, the ledger accepts a `DrawPanel`."""
+    call must cover them. `due` means that the panel may be replaced with a `DrawPanel`."""
 
     members: Members
     prices: Annotated[tuple[Prices, ...], msgspec.Meta(max_length=COHORT_MAX)]
@@ -313,8 +314,8 @@ class Head(Part, frozen=True):
 
 
 class ContractHead(Value, frozen=True, tag="contract_head"):
-    """The ledger's answer at `height`. `head` is missing if there is no such contract. `balances` has the accounts that
-    exist, in order."""
+    """The ledger's response to `AskContract`, at `height`. `head` is None if there is no such contract. `balances`
+    covers the requested accounts that exist, in order."""
 
     network: Hash
     contract: Hash
@@ -339,8 +340,8 @@ class AskOffer(Value, frozen=True, tag="ask_offer"):
 
 
 class StandingEntry(Part, frozen=True):
-    """A provider's valid offer, its reputation (0 to 10,000), its operator and its neighbourhood. Its stake could
-    back a further surety of `free_stake_micro`."""
+    """A provider's valid offer, its reputation (0 to 10,000), its operator and its neighbourhood. `free_stake_micro` is
+    the part of its stake that is still available for sureties, which are bonds above the network's usual bond."""
 
     provider: Node
     operator: Word
@@ -351,7 +352,7 @@ class StandingEntry(Part, frozen=True):
 
 
 class Standing(Value, frozen=True, tag="standing"):
-    """The ledger's answer at `height`, sorted by provider."""
+    """The ledger's response to `AskStanding` at `height`, sorted by provider."""
 
     network: Hash
     height: Count

@@ -1,7 +1,7 @@
-"""Types for ids and amounts. Names of fields end with the unit.
+"""Types for ids and amounts. Field names end with their unit.
 
-Shapes: a `Digest` is 32 bytes of BLAKE3-256; a `NodeId` is the digest of a public key bundle; amounts are unsigned
-integers. Use the annotated types for fields of values: the decoder then refuses values of peers that are out of range.
+A `Digest` is 32 bytes of BLAKE3-256, a `NodeId` is the digest of a public key bundle, and amounts are unsigned
+integers. Use the annotated types for the fields of values, so that the decoder rejects out-of-range data from peers.
 """
 
 from __future__ import annotations
@@ -32,13 +32,12 @@ DAY_MS = 24 * HOUR_MS
 LOG_BYTES_MAX = 65_536
 """How many bytes of the error output of one run are kept."""
 ROSTER_MAX = 4096
-"""Most providers in one roster."""
 COHORT_MAX = 64
-"""Most members of one round."""
+"""The maximum number of members in one round."""
 LEDGER_KEYS_MAX = 64
-"""Most keys that order one ledger."""
+"""The maximum number of validators of one ledger."""
 ROUNDS_MAX = 3
-"""Most rounds of one job (protocol R7)."""
+"""The maximum number of rounds of one job (protocol rule R7)."""
 CLOCK_SKEW_MS_MAX = 300_000
 """How far the clocks of two machines may be apart."""
 
@@ -66,7 +65,7 @@ Members: TypeAlias = Annotated[tuple[Node, ...], msgspec.Meta(max_length=COHORT_
 
 
 def digest_named(text: str, field: str = "digest") -> Digest:
-    """32 bytes from 64 hexadecimal characters."""
+    """Parse a digest from 64 hexadecimal characters, or raise InvalidField."""
     if len(text) != 2 * DIGEST_BYTES or text.strip("0123456789abcdef"):
         limit = f"{2 * DIGEST_BYTES} characters of 0-9a-f"
         raise InvalidField(

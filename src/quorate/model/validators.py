@@ -1,4 +1,4 @@
-"""The validators of a ledger: who they are, how they hand over to the next ones, and what they put into blocks."""
+"""The validators of a ledger: their keys, the handover from one set (an era) to the next, and their block entries."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ ENTRY_TRANSACTIONS_MAX = 4096
 DRAW_SHARE_BYTES_MAX = 32 * KIB
 _EACH = msgspec.Meta(max_length=LEDGER_KEYS_MAX)
 HANDED_OVER_VOTE_KEY_BYTES = 32
-"""The validators that follow a sequencer vote with Ed25519."""
+"""The validators that replace a sequencer vote with Ed25519 keys, which have this size."""
 EVM_KEY_BYTES = 64
 EvmPublicKey = Annotated[bytes, msgspec.Meta(min_length=EVM_KEY_BYTES, max_length=EVM_KEY_BYTES)]
-"""x and y of a point of secp256k1."""
+"""The coordinates x and y of a point on secp256k1."""
 
 
 class SeatKeys(Part, frozen=True):
-    """The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`. With
-    `evm` it signs receipts for EVM contracts."""
+    """The public keys of a validator. Its consensus engine votes with `vote`. Its shares of the threshold coin, the
+    source of random beacons, are encrypted to `draw`. It signs receipts for EVM contracts with `evm`."""
 
     vote: KeyBytes
     draw: Bytes32
@@ -34,7 +34,7 @@ class SeatKeys(Part, frozen=True):
 
 
 class ValidatorSeat(Part, frozen=True):
-    """One validator. `power` follows from its stake. `evm` is that of its `SeatKeys`, so a handover proves it."""
+    """One validator. Its voting `power` depends on its stake. `evm` repeats its key, so that a handover proves it."""
 
     account: Node
     operator: Word
@@ -43,8 +43,7 @@ class ValidatorSeat(Part, frozen=True):
 
 
 class ValidatorSet(Value, frozen=True, tag="validator_set"):
-    """The validators of one era, sorted by account, with their stakes of `time_ms`. The genesis names those of era
-    0."""
+    """The validators of one era, sorted by account, with their stakes as of `time_ms`. The genesis defines era 0."""
 
     era: Count
     seats: Annotated[tuple[ValidatorSeat, ...], msgspec.Meta(min_length=1, max_length=LEDGER_KEYS_MAX)]
@@ -55,11 +54,11 @@ class ValidatorSet(Value, frozen=True, tag="validator_set"):
         return tuple(seat.account for seat in self.seats)
 
     def vouched_by(self, accounts: Container[bytes]) -> bool:
-        """Whether these have more than a third of the power, so that one of them is honest."""
+        """Return whether `accounts` have more than a third of the power, so that at least one is honest."""
         return self._exceeds(accounts, thirds=1)
 
     def carried_by(self, accounts: Container[bytes]) -> bool:
-        """Whether these have more than two thirds of the power, so that they can decide a block."""
+        """Return whether `accounts` have more than two thirds of the power, so that they can decide a block."""
         return self._exceeds(accounts, thirds=2)
 
     def _exceeds(self, accounts: Container[bytes], thirds: int) -> bool:
@@ -68,14 +67,14 @@ class ValidatorSet(Value, frozen=True, tag="validator_set"):
 
 
 class Endorsement(Part, frozen=True):
-    """The signature of a validator under the validators of the next era."""
+    """A validator's signature over the validator set of the next era."""
 
     account: Node
     signature: SignatureBytes
 
 
 class Handover(Value, frozen=True, tag="handover"):
-    """Proves `validators` to whoever knows those of the era before. `bundles` has the keys of the new ones."""
+    """Proves the set `validators` to anyone who trusts the previous era's. `bundles` has the new validators' keys."""
 
     validators: ValidatorSet
     bundles: Annotated[tuple[KeyBundle, ...], _EACH]
@@ -112,8 +111,8 @@ class RetireSequencer(Value, frozen=True, tag="retire_sequencer"):
 
 
 class ValidatorSlashed(Value, frozen=True, tag="validator_slashed"):
-    """Ledger event: `offender` has voted for two blocks at once, or dealt a wrong share. Its stake is burnt, and it
-    loses its seat."""
+    """Ledger event: `offender` has voted for two blocks at once, or dealt an invalid share of the threshold coin. Its
+    stake is burnt, and it is no longer a validator."""
 
     network: Hash
     offender: Node
@@ -123,7 +122,7 @@ class ValidatorSlashed(Value, frozen=True, tag="validator_slashed"):
 
 
 class ValidatorPulse(Value, frozen=True, tag="validator_pulse"):
-    """A validator tells a node its era, and whether it waits for blocks in vain."""
+    """A validator's heartbeat to a node: its era, and whether it has stopped receiving blocks or hearing from peers."""
 
     era: Count
     stalled: bool
@@ -136,7 +135,7 @@ class AskHandovers(Value, frozen=True, tag="ask_handovers"):
 
 
 class BlockEntry(Value, frozen=True, tag="block_entry"):
-    """What the engine orders: transactions with every stamp that they need. `courier` gets the answers."""
+    """An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`."""
 
     courier: Node
     transactions: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=ENTRY_TRANSACTIONS_MAX)]
@@ -144,22 +143,22 @@ class BlockEntry(Value, frozen=True, tag="block_entry"):
 
 
 class DrawShares(Value, frozen=True, tag="draw_shares"):
-    """The first entry of a block that draws, or makes a coin: what each seat added to its vote for the block before, or
-    no bytes."""
+    """The first entry of a block that draws a beacon or creates a threshold coin. `proofs` has the data that each
+    validator attached to its vote for the previous block, which may be empty."""
 
     size_max = 3 * MIB
     proofs: Annotated[tuple[Annotated[bytes, msgspec.Meta(max_length=DRAW_SHARE_BYTES_MAX)], ...], _EACH]
 
 
 class AskEngine(Value, frozen=True, tag="ask_engine"):
-    """The consensus engine of one validator asks that of another, in their own language."""
+    """A request from one validator's consensus engine to another's, in the engine's own format."""
 
     nonce: Bytes32
     question: Annotated[bytes, msgspec.Meta(max_length=1024)]
 
 
 class EngineAnswer(Value, frozen=True, tag="engine_answer"):
-    """The answer to `AskEngine`. It is empty if the engine has none."""
+    """The response to `AskEngine`. `answer` is empty if the engine has no response."""
 
     nonce: Bytes32
     answer: Annotated[bytes, msgspec.Meta(max_length=1 << 19)]
