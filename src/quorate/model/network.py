@@ -196,15 +196,19 @@ class Checkpoint(Value, frozen=True, tag="checkpoint"):
 def check_caps(job: Job, genesis: Genesis) -> None:
     """Raise AboveCap or TooLarge if the job exceeds a cap of the network."""
     caps, core = genesis.caps, job.core
-    asked = {name: (getattr(core.limits, name), getattr(caps.limits, name)) for name in core.limits.__struct_fields__}
-    asked["replicas"] = (core.proof.replicas, caps.replicas)
-    for name, (value, cap) in asked.items():
+    requested = {
+        name: (getattr(core.limits, name), getattr(caps.limits, name)) for name in core.limits.__struct_fields__
+    }
+    requested["replicas"] = (core.proof.replicas, caps.replicas)
+    for name, (value, cap) in requested.items():
         if value > cap:
-            limit = f"{_with_unit(name, cap)}, the cap of this network"
+            limit = f"{_format_limit(name, cap)}, the cap of this network"
             others = ""
             if value <= getattr(NEW_NETWORK_LIMITS, name, 0):
                 others = ", run a script with --here, or create a new network; the caps of an existing one never change"
-            raise AboveCap(_with_unit(name, value), field=name, limit=limit, fix=Fix("lower ", Options(name), others))
+            raise AboveCap(
+                _format_limit(name, value), field=name, limit=limit, fix=Fix("lower ", Options(name), others)
+            )
     for name, size, cap in (
         ("program", core.program.size_bytes, caps.program_bytes),
         ("input", job.input_bytes, caps.input_bytes),
@@ -220,7 +224,7 @@ def check_caps(job: Job, genesis: Genesis) -> None:
         raise InvalidField("the program is empty", field="program", fix="pass a module")
 
 
-def _with_unit(field: str, value: int) -> str:
+def _format_limit(field: str, value: int) -> str:
     """Format a job's limit in the unit that the command line uses for it."""
     if field.endswith("_ms"):
         return f"{value / 1000:.10g} s"

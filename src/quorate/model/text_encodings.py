@@ -33,28 +33,28 @@ def plain_bytes(data: bytes) -> bytes:
 
 def as_utf8(data: bytes) -> bytes:
     """Convert Unicode text to UTF-8 without a byte order mark. Return any other data unchanged."""
-    decoder = _wide_decoder(data)
-    return b"".join(_converted(data, decoder)) if decoder else data.removeprefix(codecs.BOM_UTF8)
+    decoder = _find_wide_decoder(data)
+    return b"".join(_convert_blocks(data, decoder)) if decoder else data.removeprefix(codecs.BOM_UTF8)
 
 
 def utf8_blocks(data: bytes) -> Iterator[bytes]:
     """Return the result of `as_utf8` in blocks, so that a text can be measured without copying all of it."""
-    if decoder := _wide_decoder(data):
-        return _converted(data, decoder)
+    if decoder := _find_wide_decoder(data):
+        return _convert_blocks(data, decoder)
     start = len(codecs.BOM_UTF8) if data.startswith(codecs.BOM_UTF8) else 0
     return (data[at : at + BLOCK_BYTES] for at in range(start, len(data), BLOCK_BYTES))
 
 
-def _wide_decoder(data: bytes) -> _Decoder | None:
+def _find_wide_decoder(data: bytes) -> _Decoder | None:
     for start, decoder in _WIDE_FORMS:
         if re.match(start, data):
             with suppress(UnicodeDecodeError):
-                if not any(control in block for block in _converted(data, decoder) for control in _CONTROLS):
+                if not any(control in block for block in _convert_blocks(data, decoder) for control in _CONTROLS):
                     return decoder
     return None
 
 
-def _converted(data: bytes, decoder: _Decoder) -> Iterator[bytes]:
+def _convert_blocks(data: bytes, decoder: _Decoder) -> Iterator[bytes]:
     at = 0
     while at < len(data):
         text, used = decoder(data[at : at + BLOCK_BYTES], "strict", at + BLOCK_BYTES >= len(data))
