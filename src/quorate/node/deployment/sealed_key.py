@@ -1,4 +1,4 @@
-"""Seals the identity key of a node to a TPM, and says where that key is kept (docs/adr/privacy.md)."""
+"""Seals a node's identity key to a TPM, and reports how that key is stored (docs/adr/privacy.md)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ UNTESTED_TPM = "untested-tpm"
 
 
 def seal_node_key(home: Path, copy: Path, tcti: str) -> None:
-    """Replaces the key file only after the TPM has given the key back and the new file `copy` has it on disk."""
+    """Seal the node's key. Replace its file only after a test unsealing succeeds and the plain key is saved in
+    `copy`."""
     path = home / NODE_KEY
     if not path.exists():
         raise InvalidField(
@@ -33,7 +34,7 @@ def seal_node_key(home: Path, copy: Path, tcti: str) -> None:
             field="key",
             fix=f"to unseal it, run install -m 600 COPY {path}",
         )
-    Identity.from_bytes(secret)  # a damaged key is not sealed
+    Identity.from_bytes(secret)  # raises if the key is corrupt
     sealed = tpm.seal(secret, tcti)
     if tpm.unseal(sealed, path) != secret:
         raise WorldError(
@@ -51,7 +52,7 @@ def seal_node_key(home: Path, copy: Path, tcti: str) -> None:
 
 
 def key_facts(home: Path) -> dict[str, str]:
-    """For `quorate doctor`. It asks a TPM only if the key is sealed to one."""
+    """Describe the key's protection for `quorate doctor`. The TPM is accessed only if the key is sealed to it."""
     path = home / NODE_KEY
     try:
         if not os.path.exists(path) or not (stored := read_stored(path)).startswith(TPM_HEADER):

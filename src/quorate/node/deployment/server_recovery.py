@@ -1,4 +1,4 @@
-"""Writes a founder's recovery file, and makes a new server from that file and a member's copy of the ledger."""
+"""Writes a founder's recovery file, and rebuilds a lost server from that file and a member's copy of the ledger."""
 
 from __future__ import annotations
 
@@ -53,7 +53,8 @@ def write_recovery_file(home: Path, target: Path) -> Backup:
 
 
 def consent_to_continue(home: Path) -> None:
-    """Tell the sequencer under `home` to stop waiting for its keepers. Raises PolicyRefused unless it was waiting."""
+    """Let the sequencer stop waiting for the members that keep ledger copies. Raise PolicyRefused if it is not
+    waiting."""
     _require_sequencer(home)
     path = home / "sequencer" / CONTINUE_CONSENT
     replace_file(path, b"")
@@ -74,8 +75,8 @@ def _require_sequencer(home: Path) -> None:
 
 
 def recover_server(home: Path, source: Path, member: Path, listen: str, public_host: str = "") -> Mark:
-    """Make a server in `home` from the recovery file `source` and the copy in the home `member`, without starting it.
-    Return the copy's mark. After an error, nothing is left behind."""
+    """Create a stopped server in `home` from the recovery file `source` and the ledger copy in the home `member`.
+    Return the position that the copy had reached. After an error, nothing is left behind."""
     if not source.is_file():
         fix = "pass a file that quorate network recovery-file wrote"
         raise UnreadableFile(f"{source} is not a file", field="file", fix=fix)
@@ -99,7 +100,7 @@ def recover_server(home: Path, source: Path, member: Path, listen: str, public_h
 def _unpack_recovery_file(file: IO[bytes], folder: Path) -> None:
     try:
         unpack_backup(file, folder, _NAMES)
-    except BadBackup as fault:  # Its own fix asks for a backup, which this command would refuse.
+    except BadBackup as fault:  # The default fix asks for a backup, which this command would refuse.
         fault.fix = "pass a complete file that quorate network recovery-file wrote"
         raise
     if not all((folder / one).exists() for one in _SERVER_FILES):
@@ -112,7 +113,7 @@ def _unpack_recovery_file(file: IO[bytes], folder: Path) -> None:
 
 
 def _take_contacts(folder: Path, member: Path) -> None:
-    """Give the server the addresses and authorities that the member knows, because the file may be years old."""
+    """Copy the member's known addresses and authorities to the server, because the recovery file may be years old."""
     desks = load_desks(member / "node")
     own = (
         next((one for one in desks.governors if one.account == identity_under(folder).node_id), None) if desks else None
@@ -138,7 +139,8 @@ def _take_contacts(folder: Path, member: Path) -> None:
 
 
 def _place(folder: Path, listen: str, public_host: str) -> None:
-    """Give the processes their new addresses. An API listener had an address of the lost machine, so it is closed."""
+    """Set the new addresses of the processes, and disable the API's TCP listener, which used the old machine's
+    address."""
     for new in placed(folder, listen, public_host, Founding())[1]:
         moved = {name: getattr(new, name) for name in ("home", "name", "listen", "connect", "desk", "desk_listen")}
         save_config(replace(load_config(new.folder / "config.json"), door=TcpListener(), **moved))
@@ -159,7 +161,7 @@ async def _rebuild_ledger(folder: Path, member: Path) -> Mark:
         if any(source.scan(HANDOVER, limit=1)) or any(target.scan(HANDOVER, limit=1)):
             fix = "restore the machine with quorate node restore"
             raise PolicyRefused("the sequencer has handed this ledger over to validators", field="ledger", fix=fix)
-        # A waiting ledger tells its node nothing, but a keeper that joined after the file must be able to reconnect.
+        # The paused ledger sends no updates, so copy its membership changes to let newer members reconnect.
         own = tools.open_store(folder / STORE)
         stack.push_async_callback(own.close)
         await own.save([Row(CHANGE, number, event) for number, event in target.scan(CHANGE)])

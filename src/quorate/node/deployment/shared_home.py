@@ -1,8 +1,8 @@
-"""Protects a home directory that two machines see, such as one on NFS or on a volume of two containers.
+"""Protects a home directory that two machines share, such as one on NFS or on a volume of two containers.
 
-A process id means something only on its own machine and in its own PID namespace. File locks are visible from
-everywhere, and end with their process. So the locks decide whether a node is running elsewhere, and the record of
-processes only says where. A record that a crash has left behind therefore blocks nothing.
+A process id is valid only on its own machine and in its own PID namespace. File locks are visible everywhere, and are
+released when their process exits. So the locks decide whether a node is running elsewhere, and the process record only
+shows where. A stale record left by a crash therefore blocks nothing.
 """
 
 from __future__ import annotations

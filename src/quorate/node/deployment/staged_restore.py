@@ -1,4 +1,4 @@
-"""Replaces the stores of a node between two of its lives. After a crash, the next start goes on with it."""
+"""Replaces a node's stores with those of a backup during a restart. After a crash, the next start resumes the work."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _FOLDERS, _STORE = ("blobs", "data"), "store.db"
 
 
 def stage(unpacked: Path, folder: Path) -> None:
-    """`unpacked` is the node's folder from a backup. One rename decides the restore."""
+    """Stage `unpacked`, the node's directory from a backup, inside `folder`. One atomic rename commits the restore."""
     for name in _FOLDERS:
         (unpacked / name).mkdir(mode=0o700, exist_ok=True)
     sync_folder(unpacked)
@@ -21,7 +21,7 @@ def stage(unpacked: Path, folder: Path) -> None:
 
 
 def take_staged(folder: Path) -> None:
-    """Call it before the stores are opened."""
+    """Replace the stores in `folder` with the staged ones, if there are any. Call this before opening the stores."""
     staged = folder / STAGED
     if not staged.exists():
         return
@@ -31,7 +31,7 @@ def take_staged(folder: Path) -> None:
                 shutil.rmtree(folder / name, ignore_errors=True)
                 (staged / name).rename(folder / name)
         if (staged / _STORE).exists():
-            for journal in ("-wal", "-shm"):  # SQLite would apply them to the other store
+            for journal in ("-wal", "-shm"):  # SQLite would apply the old journals to the restored store
                 (folder / (_STORE + journal)).unlink(missing_ok=True)
             sync_folder(folder)
             (staged / _STORE).replace(folder / _STORE)

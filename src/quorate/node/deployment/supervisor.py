@@ -1,17 +1,14 @@
-"""Starts a process of a deployment again when it has ended: `python -m quorate.node.deployment.supervisor
-QUORATE_HOME`.
+"""Restarts the processes of a deployment when they exit: `python -m quorate.node.deployment.supervisor QUORATE_HOME`.
 
-One supervisor watches all processes of a network. It is their parent, so it knows how each of them ended. It writes
-this into the record that `quorate localnet status` and `quorate doctor` read. It also starts agents again
-(`agents.py`), and rotates all logs. It does nothing else:
+The supervisor is the parent of all processes, so it sees how each one exits. It writes this to the process record,
+which `quorate localnet status` and `quorate doctor` read. It also restarts agents (`agents.py`) and rotates logs.
 
-* It stops no process. `quorate localnet down` ends the supervisor first and then the others, so that none of them is
-  started again. If the supervisor itself is killed, the network goes on. `quorate localnet up` then starts a new
-  supervisor, which takes over the living processes.
-* Its only state is the record. If a new process cannot be recorded, the supervisor kills it at once and tries again
-  later, because `down` would not find it.
+- It does not stop processes. `quorate localnet down` stops the supervisor first, so that nothing is restarted. If the
+  supervisor is killed, the network keeps running, and `quorate localnet up` starts a new supervisor for it.
+- Its only state is the record. If a new process cannot be recorded, the supervisor kills it at once and retries later,
+  because `down` would not find it.
 
-With `--foreground` it serves systemd and containers: it also prints the logs, and stops the processes when it ends.
+With `--foreground`, for systemd and containers, it also prints the logs, and stops the processes when it exits.
 """
 
 from __future__ import annotations
@@ -53,11 +50,11 @@ AGENTS_LOOK_S = 5.0
 PAUSE_S_MIN = 0.5
 PAUSE_S_MAX = 60.0
 WELL_S = 60.0
-"""If a process has run for at least this long, it is started again after the shortest pause."""
+"""A process that has run for at least this long counts as stable, and is restarted after the shortest pause."""
 
 
 def next_pause_s(before_s: float, ran_s: float) -> float:
-    """How long to wait before the next start of a process. It ran for `ran_s`, and the last pause was `before_s`."""
+    """Return the delay before restarting a process that ran for `ran_s`. The previous delay was `before_s`."""
     return PAUSE_S_MIN if ran_s >= WELL_S or not before_s else min(2 * before_s, PAUSE_S_MAX)
 
 
@@ -79,7 +76,7 @@ class Watched:
         return not self.process.started or start_time(self.process.pid) != self.process.started
 
     def exit_code(self) -> int | None:
-        """Of a process that has ended. Only its parent learns it."""
+        """Return the exit code of the ended process, or None if this supervisor is not its parent."""
         if self.child:
             return self.child.returncode
         with contextlib.suppress(ChildProcessError):
@@ -88,7 +85,7 @@ class Watched:
         return None
 
     def note_end(self, how: str) -> None:
-        """Records how the process ended, and when it will be started again."""
+        """Record how the process ended, and schedule its restart."""
         now = time.monotonic()
         ran_s = now - self.began
         end = ProcessEnd(
@@ -110,9 +107,8 @@ class Watched:
 
 
 def watch(home: Path, *, foreground: bool = False) -> None:
-    """Starts every recorded process that is not running. Repeats this until SIGTERM arrives or the record is
-    removed."""
-    # SIGTERM is handled only between two checks, never between the start of a process and its record.
+    """Keep all recorded processes running until SIGTERM arrives or the record is removed."""
+    # Signals are acted on only between iterations, never between starting a process and recording it.
     asked: list[int] = []
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP) if foreground else (signal.SIGTERM,):
         signal.signal(number, lambda number, _: asked.append(number))
@@ -131,7 +127,7 @@ def watch(home: Path, *, foreground: bool = False) -> None:
                 _start(one, watched)
             elif not one.is_waiting and one.has_ended():
                 one.note_end(how_ended(one.exit_code()))
-                # On a full disk the record is written with the next start.
+                # If the disk is full, the record is written at the next restart instead.
                 with contextlib.suppress(OSError):
                     record(home, [each.process for each in watched])
         if foreground:
@@ -158,14 +154,14 @@ def _end_of_log(folder: Path) -> TextIO:
 
 
 def _show(logs: Mapping[str, TextIO]) -> None:
-    with contextlib.suppress(OSError):  # the site goes on if nobody reads any more
+    with contextlib.suppress(OSError):  # keep running if stdout has been closed
         for name, log in logs.items():
             for line in log.readlines():
                 print(f"{name}: {line.rstrip()}", flush=True)
 
 
 def _bury_orphans(watched: Container[int]) -> None:
-    """The first process of a container inherits the workers of a provider that was killed."""
+    """Reap orphaned children. As a container's first process, the supervisor inherits a killed provider's workers."""
     with contextlib.suppress(ChildProcessError):
         while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid not in watched:
             os.waitpid(ended.si_pid, 0)
@@ -184,7 +180,7 @@ def _start(one: Watched, watched: list[Watched]) -> None:
 
 
 def how_ended(code: int | None) -> str:
-    """How a process ended, in words, from the exit status of `subprocess`."""
+    """Describe how a process ended, given its return code from `subprocess`."""
     if code is None:
         return "ended while no supervisor ran"
     if code >= 0:
@@ -202,8 +198,7 @@ def _say(line: str) -> None:
 
 
 def obey_signals() -> None:
-    """Restores the signals that the starting shell ignores (nohup, background jobs), for the processes of the
-    deployment."""
+    """Reset the signals that the starting shell may ignore (nohup, background jobs), because children inherit this."""
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
         signal.signal(number, signal.SIG_DFL)
 
@@ -212,7 +207,7 @@ def main() -> None:
     obey_signals()
     home = Path(sys.argv[1])
     with contextlib.ExitStack() as held:
-        # The lock shows other machines that share the home directory that the node runs (`shared_home.py`).
+        # The lock shows other machines that share the home directory that the node is running (`shared_home.py`).
         with contextlib.suppress(OSError):
             fcntl.lockf(held.enter_context((home / SUPERVISOR).open("a+b")), fcntl.LOCK_SH | fcntl.LOCK_NB)
         watch(home, foreground="--foreground" in sys.argv[2:])

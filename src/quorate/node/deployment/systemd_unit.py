@@ -53,7 +53,7 @@ _VARYING_LINES = re.compile(
 
 
 def unit_folder() -> Path:
-    """Where systemd looks for the units of this user. Those of root are the system's."""
+    """Return the directory for this user's systemd units. For root, that is the directory of system units."""
     return SYSTEM_UNITS if os.geteuid() == 0 else user_unit_folder()
 
 
@@ -63,10 +63,8 @@ def user_unit_folder() -> Path:
 
 
 def unit_text(home: Path, *, system: bool) -> str:
-    """The node runs as the user who calls this, with the same Python and the same runtimes.
-
-    A user unit starts only on this host, because other machines may share the user's directory of units.
-    """
+    """Return a unit that runs the node as the calling user, with the same Python and the same runtimes. A user unit
+    starts only on this host, because other machines may share the user's directory of units."""
     if home.stat().st_uid != os.geteuid():
         fix = "run this as the directory's owner: quorate node install --system --to quorate.service"
         raise InvalidField(f"{home} belongs to another user", field="QUORATE_HOME", fix=fix)
@@ -96,10 +94,8 @@ def is_generated_like(existing: str, text: str) -> bool:
 
 
 def _build_host_pattern() -> str:
-    """Return this host's name for ConditionHost, which takes a shell pattern and ignores case.
-
-    The machine id would not do: machines that were cloned from one image often have the same.
-    """
+    """Return this host's name for ConditionHost, which takes a shell pattern and ignores case. The machine id is
+    unsuitable, because machines that were cloned from one image often share it."""
     return re.sub(r"[^a-z0-9._-]", "?", socket.gethostname().lower())
 
 

@@ -1,4 +1,4 @@
-"""Checks the settings of a TCP listener, and opens its socket. A command tries them before the node starts."""
+"""Validates the settings of the API's TCP listener and opens its socket. Commands also use this as a startup check."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ _ORIGIN = re.compile(r"https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
 
 
 class OpenListener(NamedTuple):
-    """`endpoint` is what callers dial. `authority` is the root of the certificate in PEM, if its file has one.
-    `names` are all hosts that mean this API."""
+    """A listening socket of the API. `endpoint` is the address for clients, and `names` are all of its host names.
+    `authority` is the root certificate in PEM, if the certificate file includes it."""
 
     listener: socket.socket
     endpoint: NodeAddress
@@ -46,13 +46,13 @@ class OpenListener(NamedTuple):
         return f"{'https' if self.tls else 'http'}://{self.endpoint._replace(host=host)}"
 
     def note_in(self, folder: Path) -> None:
-        if self.url != api_url(folder):  # a node must start on a full disk too
+        if self.url != api_url(folder):  # write only on change, so that a node starts on a full disk
             replace_file(folder / API_URL, f"{self.url}\n".encode())
 
 
 def open_tcp_listener(door: TcpListener, last_url: str = "") -> OpenListener:
-    """Port 0 becomes that of `last_url` if it is free, because invitations have named it. Raises PortTaken or a
-    UserError."""
+    """Open the listener, or raise PortTaken or a UserError. Port 0 prefers the port of `last_url`, because existing
+    invitations contain it."""
     host, port = _endpoint(door.address, "door")
     for origin in door.origins:
         if not _ORIGIN.fullmatch(origin):
@@ -71,7 +71,7 @@ def open_tcp_listener(door: TcpListener, last_url: str = "") -> OpenListener:
 
 
 def listen_tcp(address: str, field: str) -> socket.socket:
-    """Port 0 means any free one. Raises PortTaken or InvalidField."""
+    """Listen on `address`, where port 0 means any free port. Raise PortTaken or InvalidField on failure."""
     try:
         listener = bound(_endpoint(address, field))
     except OSError as fault:
@@ -90,7 +90,7 @@ def listen_tcp(address: str, field: str) -> socket.socket:
 
 
 def listen_near(wished: int, last: int, field: str) -> socket.socket:
-    """On 127.0.0.1: at the wished port, else at the last one, which people may have noted, else at any."""
+    """Listen on 127.0.0.1. Try the preferred port, then the last used one, which users may have saved, then any."""
     for port in filter(None, (wished, last)):
         with contextlib.suppress(PortTaken):
             return listen_tcp(f"127.0.0.1:{port}", field)
@@ -108,7 +108,7 @@ def _endpoint(address: str, field: str) -> NodeAddress:
 
 
 def _tls(door: TcpListener, host: str) -> tuple[ssl.SSLContext, tuple[str, ...], str]:
-    """Also returns the names that the certificate fits, the best first, and its root."""
+    """Return the TLS context, the certificate's host names with the best match first, and its root in PEM."""
     if not (door.certificate and door.key):
         raise ContradictoryOptions(
             "TLS needs both a certificate file and a key file", field="door", fix=f"pass {TLS_OPTIONS}"

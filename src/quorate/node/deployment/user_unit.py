@@ -33,9 +33,9 @@ POLL_S = 0.2
 
 
 class UnitReport(NamedTuple):
-    """What became of the unit. With `needs_linger` it is enabled, but systemd would run it only while its user is
-    logged in. `detail` is the cause of any other state than `enabled`, or of an enabled unit not running the node yet.
-    `settings` are the saved variables."""
+    """The result of enabling a unit. `needs_linger` means enabled, but running only while the user is logged in.
+    `detail` explains any state other than `enabled`, or why an enabled unit is not yet running the node. `settings` are
+    the names of the saved environment variables."""
 
     state: Literal["enabled", "needs_linger", "unavailable", "failed", "skipped"]
     name: str = ""
@@ -50,11 +50,11 @@ class UnitReport(NamedTuple):
 
 
 def enable_user_unit(home: Path, *, start: bool, before_stop: Callable[[Path], None] = lambda _: None) -> UnitReport:
-    """Write and enable a user unit for the node under `home`. It is safe to repeat, and a failure is only reported.
+    """Write and enable a user unit for the node under `home`. This is idempotent, and returns errors in the report.
 
-    With `start`, a unit that starts at boot also takes over the node now. In every other state the caller must start
-    the node, because systemd would stop it at the end of the login session. A node that already runs is restarted for
-    that, after a call of `before_stop`, unless it has jobs in progress.
+    With `start`, a unit that starts at boot also runs the node now. A running node without jobs in progress is
+    restarted for that, after a call of `before_stop`. In every other state the caller must start the node, because
+    systemd would stop it at the end of the login session.
     """
     try:
         return _enable(home, before_stop, start=start)
@@ -101,7 +101,7 @@ def _find_unit(directory: Path, home: Path) -> Path | None:
 
 
 def _write_unit(home: Path) -> Path:
-    """Return the unit of `home`. An edited unit, or that of another home or host, is never replaced."""
+    """Write the unit for `home` and return its path. Never replace an edited unit, or one of another home or host."""
     directory = user_unit_folder()
     text = unit_text(home, system=False)
     path = _find_unit(directory, home)
@@ -154,7 +154,7 @@ def _systemctl(*arguments: str) -> str:
 
 
 def _run(*command: str) -> tuple[int, str]:
-    """Return the exit code, and the last line of the output or, after a failure, of the errors."""
+    """Run a command. Return its exit code and the last line of stdout or, if it failed, of stderr."""
     environment = {"XDG_RUNTIME_DIR": f"/run/user/{_uid()}", **os.environ}
     try:
         done = subprocess.run(

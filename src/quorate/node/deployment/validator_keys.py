@@ -1,4 +1,4 @@
-"""Makes the keys of a validator: one for the votes of its engine, and one for its shares of draws."""
+"""Creates a validator's keys: one for its votes in CometBFT (the *engine*), and one for its shares of random draws."""
 
 from __future__ import annotations
 
@@ -21,15 +21,16 @@ T = TypeVar("T")
 
 
 def engine_for(key_file: Path | None) -> str:
-    """The program that can vote with the operator's key, or with one that we make. Raises MissingEngine."""
+    """Return the path of a CometBFT that supports `key_file`, or else a generated key. Raise MissingEngine if none
+    does."""
     return str(find_engine(_kind(key_file)))
 
 
 def run_with_engine(step: Callable[[], T], key_file: Path | None, note: Callable[[str], None]) -> T:
-    """Run `step`, which sets up a validator, and return its result. If only CometBFT is missing, build it first.
+    """Run `step`, which sets up a validator, and return its result. If only CometBFT is missing, build it and retry.
 
-    `step` must change nothing before it raises MissingEngine. Its other refusals thus come before the long build.
-    Nothing is built for an operator who has named a program or brings a `key_file`. `note` reports the progress.
+    `step` must change nothing before it raises MissingEngine. Its other errors then appear before the long build.
+    Nothing is built if the operator has set QUORATE_COMETBFT or passes a `key_file`. `note` reports the progress.
     """
     try:
         return step()
@@ -61,7 +62,8 @@ def require_same_kind(key_bytes: int, key_file: Path | None, again: str) -> None
 
 
 def make_seat_keys(folder: Path, key_file: Path | None, *, founds: bool) -> SeatKeys:
-    """Only for a validator that has never run. Keeps the keys of an earlier try."""
+    """Create the keys of a validator that has never run, reusing any from an earlier attempt. Return the public
+    keys."""
     files = EngineFiles(folder)
     if not files.key.exists():
         files.create(as_utf8(read_secret(key_file)) if key_file else b"")

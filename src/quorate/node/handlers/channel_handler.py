@@ -1,5 +1,4 @@
-"""The handler for channels, which every node has. A requester's node opens them, and either side lists and closes
-them."""
+"""Handles API requests for payment channels. A requester's node opens them, and either side lists and closes them."""
 
 from __future__ import annotations
 
@@ -28,13 +27,13 @@ from quorate.node.roles.requester.role import Requester
 
 LOOK_S = 0.05
 WAIT_S = 2 * AGAIN_MS / 1000
-"""Long enough for a payer to give up on its payee, and for the ledger to answer then."""
+"""Long enough for a payer to time out waiting for its payee, and then for the ledger to respond."""
 CLOSING_S = 30.0
-"""After an outage, each side needs some seconds of its own to find the ledger again."""
+"""The wait for a channel to close. After an outage, each side needs some seconds to reconnect to the ledger."""
 
 
 class ChannelHandler:
-    """Make it after the node has its roles."""
+    """Opens, lists and closes a node's payment channels. Create it after the node's roles."""
 
     def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
@@ -48,7 +47,7 @@ class ChannelHandler:
         self._is_searching = False
 
     async def open(self, order: MoneyOrder) -> ChannelView:
-        """Returns once the channel can pay for jobs. The same order again opens no second one."""
+        """Open a channel, and return once it can pay for jobs. Repeating an order opens no second channel."""
         node, tx = self._node, read_transaction(order.transaction)
         if not isinstance(wish := tx.value, OpenChannel):
             raise errors.InvalidField(
@@ -70,7 +69,7 @@ class ChannelHandler:
         if not side.machines.knows(key):
             node.require_room()
             self._require_provider(wish)
-        before = await self._ledger_client.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        before = await self._ledger_client.holdings(tx.signer)  # fails early if the ledger is unreachable
         terms = ChannelOpened(
             node.network, key, tx.signer, wish.node, wish.payee, wish.amount_micro, 0, wish.expires_ms
         )
@@ -118,7 +117,7 @@ class ChannelHandler:
         return ChannelList(tuple(self._view(side, state) for side, state in found))
 
     async def _search(self) -> None:
-        """Finds the channels that were opened while this node was away, or that it has lost with its store."""
+        """Find the channels that were opened while this node was offline, or that it lost with its store."""
         try:
             with contextlib.suppress(errors.NoNetwork):
                 found = await self._node.drain.obligations()
@@ -132,7 +131,7 @@ class ChannelHandler:
             yield from ((side, state) for state in side.machines.live.values() if _is_of(caller, state))
 
     async def close(self, caller: Caller, name: str) -> ChannelView:
-        """Returns when the channel has ended, or only its window can end it, or else after a while. Closing goes on."""
+        """Start closing a channel, and return its state once `_is_closed` holds or `CLOSING_S` has passed."""
         found = [
             (side, state)
             for side in self._sides
@@ -148,11 +147,11 @@ class ChannelHandler:
         return self._view(side, await self._until(side, key, self._is_closed, CLOSING_S))
 
     def _is_closed(self, state: ChannelState) -> bool:
-        """An open window is not the end while the payee is there: it ends the channel as soon as it hears of it."""
+        """Return whether the channel has ended, or its payee is offline so that only a timeout can end it."""
         return state.stage == "ended" or bool(state.ends_ms and self._node.presence.absence(state.opened.payee))
 
     async def close_all(self) -> None:
-        """For a node that leaves."""
+        """Close all channels and wait for them to end, before this node leaves the network."""
         keys = [(side, Digest(key)) for side in self._sides for key in side.machines.live]
         for side, key in keys:
             await in_turn(self._node.put, partial(side.machines.step, key, channel.Close()))
@@ -189,5 +188,5 @@ class ChannelHandler:
 
 
 def _is_of(caller: Caller, state: ChannelState) -> bool:
-    """A tenant sees only the channels that its own keys pay."""
+    """Return whether `caller` may see the channel. A tenant sees only the channels of its own keys."""
     return caller.sees(state.opened.payer if state.side == "payer" else state.opened.payee)

@@ -1,7 +1,6 @@
-"""The handler at which the owner of a node drains it, lets it resume, or lets it leave the network
-(docs/adr/networks.md).
+"""Handles the owner's requests to drain a node, to resume it, or to leave the network (docs/adr/networks.md).
 
-Only members reach the ledger. So a node that leaves stays a member for as long as it has money.
+Only members can reach the ledger, so a leaving node stays a member for as long as it has money there.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ LOOKS_MAX = 60
 
 
 class DrainHandler:
-    """Each method may be called again after an error, and then finishes what is left."""
+    """Drains, resumes or retires a node. Each method may be retried after an error, and then finishes the work."""
 
     def __init__(self, node: Node, ledger: LedgerClient, channels: ChannelHandler) -> None:
         self._node = node
@@ -34,7 +33,7 @@ class DrainHandler:
         self._alone = asyncio.Lock()
 
     async def drain(self) -> ServiceView:
-        """Returns when no offer of this node stands any more."""
+        """Stop accepting jobs, and return once the ledger has withdrawn this node's offer."""
         self._require_jobs()
         async with self._alone:
             found = await self._drained()
@@ -63,7 +62,7 @@ class DrainHandler:
         self._require_jobs()
         async with self._alone:
             self._require_idle(await self._service.obligations())
-            self._require_idle(await self._drained())  # it may have been drawn meanwhile
+            self._require_idle(await self._drained())  # it may have been drawn for a job meanwhile
             await self._seats_handed_over()
             await self._service.change("left")
             await self._channels.close_all()
@@ -77,7 +76,7 @@ class DrainHandler:
         return DepartureView(not node.members.is_removed, free_micro, bound_micro, due_ms)
 
     def _require_no_ledger(self) -> None:
-        """A founder's home also has the sequencer or a validator, which would stop with the node."""
+        """Raise if this is a founder's machine that also runs the sequencer or a validator, which would stop too."""
         node = self._node
         own = node.members.get(node.node_id)
         if own is None or own.account not in first_governors(node.genesis).accounts:
@@ -128,7 +127,7 @@ class DrainHandler:
         )
 
     async def _seats_handed_over(self) -> None:
-        """A drained member asks the others of each service for a substitute. Its bond is bound until it has one."""
+        """Wait until other providers take over this node's service replicas. Its bonds stay locked until then."""
         for _ in range(LOOKS_MAX):
             if not (seats := (await self._service.obligations()).seats):
                 return
@@ -137,7 +136,7 @@ class DrainHandler:
         raise JobsUnderWay(why, field="node", fix="leave when another operator has joined, or the service has ended")
 
     async def _stake_taken(self) -> Holdings:
-        """Puts the node's own stake on its way back. What the treasury has lent stays until the membership ends."""
+        """Start withdrawing the node's own stake. Stake lent by the treasury stays until the membership ends."""
         node = self._node
         has = await self._ledger_client.holdings(node.node_id)
         if has.stake_micro <= has.lent_micro:

@@ -60,7 +60,6 @@ def list_problems(node: Node) -> tuple[NodeProblem, ...]:
 
 
 def _find_node_problems(node: Node) -> Iterator[NodeProblem]:
-    """Yield the problems of the node itself."""
     if node.members.is_removed:
         fix = "run quorate node stop; to take part again, join under another QUORATE_HOME"
         yield NodeProblem("removed", "this node is no longer a member of the network", fix)
@@ -73,7 +72,7 @@ def _find_node_problems(node: Node) -> Iterator[NodeProblem]:
 
 
 def _find_ledger_problems(node: Node) -> Iterator[NodeProblem]:
-    """Yield what keeps the node from using the ledger."""
+    """Yield the problems that prevent the node from using the ledger."""
     awaited = _find_awaited(node)
     if awaited == LEDGER_CONNECTION:
         fix = "check that the machines of the ledger are running, and that this machine can reach them"
@@ -103,7 +102,7 @@ def _report_error(code: str, check: Callable[[], None]) -> Iterator[NodeProblem]
 
 
 def summarize_problems(node: Node) -> str:
-    """Return why the node is not ready, or an empty text. Anybody may read it, so it has no path and no member."""
+    """Return why the node is not ready, or "". The text is public, so it contains no paths or member names."""
     return "; ".join(dict.fromkeys(PROBLEM_KINDS[problem.code].summary for problem in list_problems(node)))
 
 
@@ -140,8 +139,8 @@ def _awaited(node: Node) -> str:
 
 
 async def confirm_clock(node: Node) -> None:
-    """Lets the ledger of this node go on with the time of its clock."""
-    from quorate.node.roles.validator.role import Validator  # other nodes do not load it at their start
+    """Confirm a large jump of this machine's clock, so that its ledger replica accepts the new time and continues."""
+    from quorate.node.roles.validator.role import Validator  # a slow import that other nodes avoid
 
     replica = node.role(Sequencer) or node.role(Validator)
     if replica is None:
@@ -150,7 +149,7 @@ async def confirm_clock(node: Node) -> None:
     guard = replica.clock_guard
     if guard.leap_ms:
         await in_turn(node.put, guard.confirm)
-    elif guard.trouble:  # its last block is dated ahead, which no word of the operator changes
+    elif guard.trouble:  # the last block is dated in the future, which confirming cannot fix
         raise build_unavailable_error(guard.trouble)
 
 

@@ -1,4 +1,4 @@
-"""Tells which release this node runs, asks the other members, and lets governors upgrade the network."""
+"""Reports this node's release, queries the releases of other members, and lets governors upgrade the protocol."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NAMES_SHOWN = 8
 
 
 class _Polled(NamedTuple):
-    """A member, and its signed report if one has come."""
+    """A polled member, and its signed release report if it responded."""
 
     member: KnownMember
     reachable: bool
@@ -47,7 +47,7 @@ class _Polled(NamedTuple):
         return MemberRelease(self.member.account.hex(), self.member.name, self.reachable, release, protocol, problems)
 
     def lag(self, protocol: int, in_force: int) -> str:
-        """Why it is not ready for `protocol`, or an empty text."""
+        """Return why this member is not ready for `protocol`, or "" if it is ready."""
         if report := self.report:
             return "" if report.protocol >= protocol else f"runs {report.release}"
         if not self.reachable:
@@ -56,7 +56,7 @@ class _Polled(NamedTuple):
 
 
 class Releases:
-    """Belongs to one node."""
+    """Exchanges release reports for one node, and runs protocol upgrades."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -73,7 +73,7 @@ class Releases:
 
     def _reported(self, message: Message, turn: Turn) -> None:
         release = decode(message.body, ReleaseReport).release
-        if release.isascii() and release.isprintable():  # it is shown at terminals
+        if release.isascii() and release.isprintable():  # it is printed to terminals
             self._requests.answered(message.sender, message.sender, message.evidence)
 
     def _saved_upgrade(self) -> None:
@@ -103,7 +103,7 @@ class Releases:
         return ReleasesView(members.protocol, members.upgrades[members.protocol], rows)
 
     async def upgrade(self, order: UpgradeOrder) -> UpgradeView:
-        """Returns when the protocol is in force. It may be repeated. Raises OtherVersion while a member lags."""
+        """Upgrade the protocol, and return once it is active. Raise OtherVersion if a member is not ready."""
         node, wanted = self._node, order.protocol or NEWEST
         before = node.members.protocol
         node.part(Governance).require_governor()
@@ -154,7 +154,8 @@ class Releases:
 
 
 def _may_be_skipped(one: _Polled) -> bool:
-    """A validator that came back with its old release would decide the block of the upgrade wrongly, and for good."""
+    """Return whether an offline member can be skipped. An old validator would permanently misapply the upgrade
+    block."""
     return not one.reachable and one.member.role not in ("sequencer", "validator")
 
 
