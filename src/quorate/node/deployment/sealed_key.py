@@ -46,8 +46,8 @@ def seal_node_key(home: Path, copy: Path, tcti: str) -> None:
             file.flush()
             os.fsync(file.fileno())
         sync_folder(copy.parent)
-    except OSError as fault:
-        raise world_error(fault, copy, "writing") from None
+    except OSError as error:
+        raise world_error(error, copy, "writing") from None
     replace_file(path, TPM_HEADER + sealed)
 
 
@@ -58,8 +58,8 @@ def key_facts(home: Path) -> dict[str, str]:
         if not os.path.exists(path) or not (stored := read_stored(path)).startswith(TPM_HEADER):
             return {"state": "absent", "detail": "all keys are software-rooted: files of mode 0600, in no TPM"}
         read_secret(path)
-    except QuorateError as fault:
-        return {"state": "absent", "detail": str(fault)}
+    except QuorateError as error:
+        return {"state": "absent", "detail": str(error)}
     tcti = tpm.tcti_of(stored.removeprefix(TPM_HEADER))
     detail = f"the TPM at {tcti} protects the node's identity key at rest only ({UNTESTED})"
     state = "simulated" if tpm.is_software(tcti) else "real"

@@ -89,9 +89,9 @@ def recover_server(home: Path, source: Path, member: Path, listen: str, public_h
         if load_genesis(folder) != genesis:
             fix = "pass the home directory of a member of the lost network"
             raise WrongNetwork(f"{member} belongs to another network than the file", field="copy", fix=fix)
-        _take_contacts(folder, member)
+        _copy_contacts(folder, member)
         require_stopped(folder, is_promised=True)
-        _place(folder, listen, public_host)
+        _set_addresses(folder, listen, public_host)
         mark = asyncio.run(_rebuild_ledger(folder, member))
         replace_file(folder / "sequencer" / RECOVERY_WRITTEN, b"")
     return mark
@@ -100,8 +100,8 @@ def recover_server(home: Path, source: Path, member: Path, listen: str, public_h
 def _unpack_recovery_file(file: IO[bytes], folder: Path) -> None:
     try:
         unpack_backup(file, folder, _NAMES)
-    except BadBackup as fault:  # The default fix asks for a backup, which this command would refuse.
-        fault.fix = "pass a complete file that quorate network recovery-file wrote"
+    except BadBackup as error:  # The default fix asks for a backup, which this command would refuse.
+        error.fix = "pass a complete file that quorate network recovery-file wrote"
         raise
     if not all((folder / one).exists() for one in _SERVER_FILES):
         fix = (
@@ -112,11 +112,11 @@ def _unpack_recovery_file(file: IO[bytes], folder: Path) -> None:
         raise BadBackup("the file is the backup of a node, and not a recovery file", field="backup", fix=fix)
 
 
-def _take_contacts(folder: Path, member: Path) -> None:
+def _copy_contacts(folder: Path, member: Path) -> None:
     """Copy the member's known addresses and authorities to the server, because the recovery file may be years old."""
-    desks = load_desks(member / "node")
+    saved = load_desks(member / "node")
     own = (
-        next((one for one in desks.governors if one.account == identity_under(folder).node_id), None) if desks else None
+        next((one for one in saved.governors if one.account == identity_under(folder).node_id), None) if saved else None
     )
     if own and own.authority_pem not in (b"", (folder / "authority.pem").read_bytes()):
         fix = "use a recovery file that was written after that"
@@ -132,13 +132,13 @@ def _take_contacts(folder: Path, member: Path) -> None:
         addresses[identity_under(member).node_id.hex()] = str(address._replace(host=host))
     for process in (folder / "node", folder / "sequencer"):
         replace_file(process / _ADDRESSES, msgspec.json.encode(addresses))
-        if desks:
-            save_desks(process, desks)
+        if saved:
+            save_desks(process, saved)
         if (member / "node" / ROOTS).exists():
             shutil.copy(member / "node" / ROOTS, process / ROOTS)
 
 
-def _place(folder: Path, listen: str, public_host: str) -> None:
+def _set_addresses(folder: Path, listen: str, public_host: str) -> None:
     """Set the new addresses of the processes, and disable the API's TCP listener, which used the old machine's
     address."""
     for new in placed(folder, listen, public_host, Founding())[1]:

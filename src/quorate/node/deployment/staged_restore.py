@@ -37,5 +37,5 @@ def take_staged(folder: Path) -> None:
             (staged / _STORE).replace(folder / _STORE)
         sync_folder(folder)
         shutil.rmtree(staged)
-    except OSError as fault:
-        raise world_error(fault, staged, "restoring") from None
+    except OSError as error:
+        raise world_error(error, staged, "restoring") from None

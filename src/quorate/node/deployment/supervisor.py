@@ -98,7 +98,7 @@ class Watched:
         self.process = msgspec.structs.replace(self.process, ends=self.process.ends + 1, last_end=end)
         self.pause_s = next_pause_s(self.pause_s, ran_s)
         self.is_waiting, self.due = True, now + self.pause_s
-        _say(f"{self.process.name} {how} after {ran_s:.0f} s; next start in {self.pause_s:.1f} s")
+        _log(f"{self.process.name} {how} after {ran_s:.0f} s; next start in {self.pause_s:.1f} s")
 
     def start(self) -> None:
         self.began = time.monotonic()
@@ -109,18 +109,18 @@ class Watched:
 def watch(home: Path, *, foreground: bool = False) -> None:
     """Keep all recorded processes running until SIGTERM arrives or the record is removed."""
     # Signals are acted on only between iterations, never between starting a process and recording it.
-    asked: list[int] = []
+    signals: list[int] = []
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP) if foreground else (signal.SIGTERM,):
-        signal.signal(number, lambda number, _: asked.append(number))
+        signal.signal(number, lambda number, _: signals.append(number))
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
     watched = [Watched(home, process) for process in recorded(home)]
     logs = {one.process.name: _end_of_log(home / one.process.name) for one in watched if foreground}
-    agents_due = 0.0
-    while not asked and (home / RECORD).exists():
-        if time.monotonic() >= agents_due:
-            agents_due = time.monotonic() + AGENTS_LOOK_S
+    next_agent_check = 0.0
+    while not signals and (home / RECORD).exists():
+        if time.monotonic() >= next_agent_check:
+            next_agent_check = time.monotonic() + AGENTS_LOOK_S
             for name in revive_agents(home):
-                _say(f"agent {name} was restarted")
+                _log(f"agent {name} was restarted")
             _rotate_logs(home, watched, logs)
         for one in watched:
             if one.is_waiting and time.monotonic() >= one.due:
@@ -131,19 +131,19 @@ def watch(home: Path, *, foreground: bool = False) -> None:
                 with contextlib.suppress(OSError):
                     record(home, [each.process for each in watched])
         if foreground:
-            _show(logs)
-            _bury_orphans({one.process.pid for one in watched if not one.is_waiting})
+            _print_logs(logs)
+            _reap_orphans({one.process.pid for one in watched if not one.is_waiting})
         time.sleep(LOOK_S)
     if foreground:
         stop([*running_agents(home), *(one.process for one in watched), *warm_processes(home)])
         (home / RECORD).unlink(missing_ok=True)
-        _show(logs)
+        _print_logs(logs)
 
 
 def _rotate_logs(home: Path, watched: list[Watched], shown: Mapping[str, TextIO]) -> None:
     for log in (home / SUPERVISOR_LOG, *(home / AGENTS).glob("*/log.txt")):
         rotate(log)
-    _show(shown)
+    _print_logs(shown)
     for name in (one.process.name for one in watched):
         if rotate(home / name / "log.txt") and name in shown:
             shown[name].seek(0)
@@ -153,14 +153,14 @@ def _end_of_log(folder: Path) -> TextIO:
     return (folder / "log.txt").open("a+", errors="replace")
 
 
-def _show(logs: Mapping[str, TextIO]) -> None:
+def _print_logs(logs: Mapping[str, TextIO]) -> None:
     with contextlib.suppress(OSError):  # keep running if stdout has been closed
         for name, log in logs.items():
             for line in log.readlines():
                 print(f"{name}: {line.rstrip()}", flush=True)
 
 
-def _bury_orphans(watched: Container[int]) -> None:
+def _reap_orphans(watched: Container[int]) -> None:
     """Reap orphaned children. As a container's first process, the supervisor inherits a killed provider's workers."""
     with contextlib.suppress(ChildProcessError):
         while (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)) and ended.si_pid not in watched:
@@ -171,12 +171,12 @@ def _start(one: Watched, watched: list[Watched]) -> None:
     try:
         one.start()
         record(one.home, [each.process for each in watched])
-    except OSError as fault:
+    except OSError as error:
         # Too little disk space, memory or process ids: try again later.
         if one.child:
             one.child.kill()
             one.child.wait()
-        one.note_end(f"could not be started ({fault.strerror})")
+        one.note_end(f"could not be started ({error.strerror})")
 
 
 def how_ended(code: int | None) -> str:
@@ -193,7 +193,7 @@ def how_ended(code: int | None) -> str:
     return f"was killed by {name}{hint}"
 
 
-def _say(line: str) -> None:
+def _log(line: str) -> None:
     print(time.strftime("%Y-%m-%d %H:%M:%S"), line, flush=True)
 
 

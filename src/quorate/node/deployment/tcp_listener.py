@@ -50,23 +50,25 @@ class OpenListener(NamedTuple):
             replace_file(folder / API_URL, f"{self.url}\n".encode())
 
 
-def open_tcp_listener(door: TcpListener, last_url: str = "") -> OpenListener:
+def open_tcp_listener(settings: TcpListener, last_url: str = "") -> OpenListener:
     """Open the listener, or raise PortTaken or a UserError. Port 0 prefers the port of `last_url`, because existing
     invitations contain it."""
-    host, port = _endpoint(door.address, "door")
-    for origin in door.origins:
+    host, port = _endpoint(settings.address, "door")
+    for origin in settings.origins:
         if not _ORIGIN.fullmatch(origin):
             limit, fix = "scheme, host and port in lower case", "write the origin like https://app.example.org"
             raise InvalidField(f"{origin[:80]!a} is not a valid origin", field="door-origin", limit=limit, fix=fix)
-    tls, names, authority = _tls(door, host) if door.certificate or door.key else (None, (host, "localhost"), "")
+    tls, names, authority = (
+        _load_tls(settings, host) if settings.certificate or settings.key else (None, (host, "localhost"), "")
+    )
     if not tls and not is_loopback(str(NodeAddress(host, 1))):
-        said = f"tokens would be sent to {host} unencrypted"
-        raise ContradictoryOptions(said, field="door", limit="loopback, or TLS", fix=f"add {TLS_OPTIONS}")
+        message = f"tokens would be sent to {host} unencrypted"
+        raise ContradictoryOptions(message, field="door", limit="loopback, or TLS", fix=f"add {TLS_OPTIONS}")
     listener = None
     if not port and last_url:
         with contextlib.suppress(PortTaken, InvalidField):
-            listener = listen_tcp(door.address[:-1] + last_url.rpartition(":")[2], "door")
-    listener = listener or listen_tcp(door.address, "door")
+            listener = listen_tcp(settings.address[:-1] + last_url.rpartition(":")[2], "door")
+    listener = listener or listen_tcp(settings.address, "door")
     return OpenListener(listener, NodeAddress(names[0], listener.getsockname()[1]), tls, authority, names)
 
 
@@ -74,13 +76,13 @@ def listen_tcp(address: str, field: str) -> socket.socket:
     """Listen on `address`, where port 0 means any free port. Raise PortTaken or InvalidField on failure."""
     try:
         listener = bound(_endpoint(address, field))
-    except OSError as fault:
-        if fault.errno == errno.EADDRINUSE:
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:
             fix = "stop the program that listens there, or choose another port"
             raise PortTaken(f"{address} is already in use", field=field, fix=fix) from None
         limit = "an address of this machine, and a port that you may use"
         raise InvalidField(
-            f"the node cannot listen on {address}: {fault.strerror}",
+            f"the node cannot listen on {address}: {error.strerror}",
             field=field,
             limit=limit,
             fix="choose another address",
@@ -89,9 +91,9 @@ def listen_tcp(address: str, field: str) -> socket.socket:
     return listener
 
 
-def listen_near(wished: int, last: int, field: str) -> socket.socket:
+def listen_near(preferred: int, last: int, field: str) -> socket.socket:
     """Listen on 127.0.0.1. Try the preferred port, then the last used one, which users may have saved, then any."""
-    for port in filter(None, (wished, last)):
+    for port in filter(None, (preferred, last)):
         with contextlib.suppress(PortTaken):
             return listen_tcp(f"127.0.0.1:{port}", field)
     return listen_tcp("127.0.0.1:0", field)
@@ -107,28 +109,28 @@ def _endpoint(address: str, field: str) -> NodeAddress:
     return parse_endpoint(address, field)
 
 
-def _tls(door: TcpListener, host: str) -> tuple[ssl.SSLContext, tuple[str, ...], str]:
+def _load_tls(settings: TcpListener, host: str) -> tuple[ssl.SSLContext, tuple[str, ...], str]:
     """Return the TLS context, the certificate's host names with the best match first, and its root in PEM."""
-    if not (door.certificate and door.key):
+    if not (settings.certificate and settings.key):
         raise ContradictoryOptions(
             "TLS needs both a certificate file and a key file", field="door", fix=f"pass {TLS_OPTIONS}"
         )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     try:
-        if Path(door.key).stat().st_mode & 0o007:
+        if Path(settings.key).stat().st_mode & 0o007:
             raise InvalidField(
                 "every user of this machine can access the TLS key file",
                 field="door-key",
-                fix=f"run chmod 600 {door.key}",
+                fix=f"run chmod 600 {settings.key}",
             )
-        chain = x509.load_pem_x509_certificates(Path(door.certificate).read_bytes())
-        context.load_cert_chain(door.certificate, door.key, password=b"")
+        chain = x509.load_pem_x509_certificates(Path(settings.certificate).read_bytes())
+        context.load_cert_chain(settings.certificate, settings.key, password=b"")
         named = chain[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (OSError, ValueError, x509.ExtensionNotFound) as fault:
+    except (OSError, ValueError, x509.ExtensionNotFound) as error:
         limit = "a certificate with subjectAltName, and its key without a password, both in PEM"
         raise InvalidField(
-            f"the TLS certificate or key cannot be loaded: {str(fault)[:160]}",
+            f"the TLS certificate or key cannot be loaded: {str(error)[:160]}",
             field="door-certificate",
             limit=limit,
             fix="check the certificate file and the key file",

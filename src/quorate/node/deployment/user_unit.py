@@ -58,8 +58,8 @@ def enable_user_unit(home: Path, *, start: bool, before_stop: Callable[[Path], N
     """
     try:
         return _enable(home, before_stop, start=start)
-    except (QuorateError, OSError) as fault:
-        return UnitReport("failed", detail=str(fault), fix="correct this, and run quorate node join --unit")
+    except (QuorateError, OSError) as error:
+        return UnitReport("failed", detail=str(error), fix="correct this, and run quorate node join --unit")
 
 
 def _enable(home: Path, before_stop: Callable[[Path], None], *, start: bool) -> UnitReport:
@@ -160,8 +160,8 @@ def _run(*command: str) -> tuple[int, str]:
         done = subprocess.run(
             command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, timeout=COMMAND_S, check=False
         )
-    except OSError as fault:
-        return 1, str(fault.strerror)
+    except OSError as error:
+        return 1, str(error.strerror)
     except subprocess.TimeoutExpired:
         return 1, f"timed out after {COMMAND_S:.0f} s"
     output = done.stderr if done.returncode else done.stdout

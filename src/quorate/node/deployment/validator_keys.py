@@ -23,7 +23,7 @@ T = TypeVar("T")
 def engine_for(key_file: Path | None) -> str:
     """Return the path of a CometBFT that supports `key_file`, or else a generated key. Raise MissingEngine if none
     does."""
-    return str(find_engine(_kind(key_file)))
+    return str(find_engine(_key_type(key_file)))
 
 
 def run_with_engine(step: Callable[[], T], key_file: Path | None, note: Callable[[str], None]) -> T:
@@ -39,7 +39,7 @@ def run_with_engine(step: Callable[[], T], key_file: Path | None, note: Callable
 
         if key_file or os.environ.get("QUORATE_COMETBFT") or not go_build.can_build_here():
             raise
-        version = VERSIONS[_kind(None)]
+        version = VERSIONS[_key_type(None)]
         note(f"{missing.message}, so Quorate builds {version} with the Go of conda-forge, once; that takes minutes")
         go_build.build_go_program(f"{PACKAGE}@v{version}", locate_built_engine())
         note(f"built {locate_built_engine()}")
@@ -48,13 +48,13 @@ def run_with_engine(step: Callable[[], T], key_file: Path | None, note: Callable
 
 def require_same_kind(key_bytes: int, key_file: Path | None, again: str) -> None:
     theirs = KEY_KINDS.get(key_bytes, "an unknown kind")
-    if _kind(key_file) != theirs:
+    if _key_type(key_file) != theirs:
         fix = (
-            f"{again} {'without' if theirs == _kind(None) else 'with'} --consensus-key; "
+            f"{again} {'without' if theirs == _key_type(None) else 'with'} --consensus-key; "
             "see docs/guides/machines/validators.md"
         )
         raise InvalidField(
-            f"this validator has a key of type {_kind(key_file)}, which the network does not use",
+            f"this validator has a key of type {_key_type(key_file)}, which the network does not use",
             field="consensus-key",
             limit=f"{theirs} in this network",
             fix=fix,
@@ -75,5 +75,5 @@ def make_seat_keys(folder: Path, key_file: Path | None, *, founds: bool) -> Seat
     return SeatKeys(vote=files.public_key(), draw=draw, evm=EvmKey(ensure_identity(folder)).public)
 
 
-def _kind(key_file: Path | None) -> str:
+def _key_type(key_file: Path | None) -> str:
     return key_kind(public_part(as_utf8(read_secret(key_file)))) if key_file else "ed25519"

@@ -49,14 +49,14 @@ class ChannelHandler:
     async def open(self, order: MoneyOrder) -> ChannelView:
         """Open a channel, and return once it can pay for jobs. Repeating an order opens no second channel."""
         node, tx = self._node, read_transaction(order.transaction)
-        if not isinstance(wish := tx.value, OpenChannel):
+        if not isinstance(request := tx.value, OpenChannel):
             raise errors.InvalidField(
                 f"this endpoint does not accept a transaction of type {tx.signed.noun}",
                 field="transaction",
                 limit="open_channel",
             )
         side = next((one for one in self._sides if one.side == "payer"), None)
-        if side is None or wish.node != node.node_id:
+        if side is None or request.node != node.node_id:
             fix = "open the channel at the node to which you submit jobs"
             raise errors.InvalidField(
                 "this node cannot sign payments for the channel, because the channel names another node, or this node "
@@ -68,38 +68,38 @@ class ChannelHandler:
         key = channel_id(tx.signer, tx.id)
         if not side.machines.knows(key):
             node.require_room()
-            self._require_provider(wish)
+            self._require_provider(request)
         before = await self._ledger_client.holdings(tx.signer)  # fails early if the ledger is unreachable
         terms = ChannelOpened(
-            node.network, key, tx.signer, wish.node, wish.payee, wish.amount_micro, 0, wish.expires_ms
+            node.network, key, tx.signer, request.node, request.payee, request.amount_micro, 0, request.expires_ms
         )
         await in_turn(node.put, partial(self._begin, side, terms))
-        answer = await self._ledger_client.post(order)
-        if answer is not None and answer.status != Status.OK:
+        response = await self._ledger_client.post(order)
+        if response is not None and response.status != Status.OK:
             await in_turn(node.put, partial(side.machines.step, key, channel.Dropped()))
-            raise self._refusal(answer, wish, before)
-        state = await self._until(side, key, lambda state: state.stage != "opening")
+            raise self._refusal(response, request, before)
+        state = await self._wait_until(side, key, lambda state: state.stage != "opening")
         if state.stage == "opening":
-            said = "the ledger did not respond; the channel may still open"
-            raise errors.NoNetwork(said, field="ledger", fix="check quorate channel list before you try again")
+            message = "the ledger did not respond; the channel may still open"
+            raise errors.NoNetwork(message, field="ledger", fix="check quorate channel list before you try again")
         return self._view(side, state)
 
-    def _require_provider(self, wish: OpenChannel) -> None:
-        member = self._node.members.get(wish.payee)
+    def _require_provider(self, request: OpenChannel) -> None:
+        member = self._node.members.get(request.payee)
         if member is None or member.removed_ms or member.is_user or not member.operator:
-            said, fix = (
-                f"{wish.payee.hex()[:12]} is not a provider of this network",
+            message, fix = (
+                f"{request.payee.hex()[:12]} is not a provider of this network",
                 "choose a provider from quorate network members",
             )
-            raise errors.UnknownAccount(said, field="provider", fix=fix)
+            raise errors.UnknownAccount(message, field="provider", fix=fix)
 
     def _begin(self, side: ChannelSide, terms: ChannelOpened, turn: Turn) -> None:
         if not side.machines.knows(terms.channel):
             first = channel.ordered(terms, self._node.genesis.channel_window_ms, self._node.now())
             side.machines.begin(terms.channel, first, (), turn)
 
-    def _refusal(self, answer: Answer, wish: OpenChannel, has: Holdings) -> errors.QuorateError:
-        if answer.status == Status.TOO_MANY_CHANNELS:
+    def _refusal(self, response: Answer, request: OpenChannel, holdings: Holdings) -> errors.QuorateError:
+        if response.status == Status.TOO_MANY_CHANNELS:
             limit, fix = f"{CHANNELS_MAX} for each account", "close a channel with quorate channel close"
             return errors.TooManyChannels(
                 "this account has too many channels to open another payment channel",
@@ -107,7 +107,7 @@ class ChannelHandler:
                 limit=limit,
                 fix=fix,
             )
-        return refusal_of_move(answer, wish, has, self._node.genesis.bond_micro)
+        return refusal_of_move(response, request, holdings, self._node.genesis.bond_micro)
 
     def listing(self, caller: Caller) -> ChannelList:
         if caller.identities is None and not self._is_searching:
@@ -128,7 +128,7 @@ class ChannelHandler:
 
     def _live(self, caller: Caller) -> Iterator[tuple[ChannelSide, ChannelState]]:
         for side in self._sides:
-            yield from ((side, state) for state in side.machines.live.values() if _is_of(caller, state))
+            yield from ((side, state) for state in side.machines.live.values() if _is_visible(caller, state))
 
     async def close(self, caller: Caller, name: str) -> ChannelView:
         """Start closing a channel, and return its state once `_is_closed` holds or `CLOSING_S` has passed."""
@@ -136,15 +136,15 @@ class ChannelHandler:
             (side, state)
             for side in self._sides
             for key in side.machines.keys_beginning(name)
-            if (state := side.machines.get(key)) and _is_of(caller, state)
+            if (state := side.machines.get(key)) and _is_visible(caller, state)
         ]
         if len(found) != 1:
-            said = "more than one channel has an id with this prefix" if found else "this node has no such channel"
-            raise errors.UnknownChannel(said, field="channel", fix="use an id from quorate channel list")
+            message = "more than one channel has an id with this prefix" if found else "this node has no such channel"
+            raise errors.UnknownChannel(message, field="channel", fix="use an id from quorate channel list")
         ((side, state),) = found
         key = state.opened.channel
         await in_turn(self._node.put, partial(side.machines.step, key, channel.Close()))
-        return self._view(side, await self._until(side, key, self._is_closed, CLOSING_S))
+        return self._view(side, await self._wait_until(side, key, self._is_closed, CLOSING_S))
 
     def _is_closed(self, state: ChannelState) -> bool:
         """Return whether the channel has ended, or its payee is offline so that only a timeout can end it."""
@@ -155,9 +155,9 @@ class ChannelHandler:
         keys = [(side, Digest(key)) for side in self._sides for key in side.machines.live]
         for side, key in keys:
             await in_turn(self._node.put, partial(side.machines.step, key, channel.Close()))
-        await asyncio.gather(*(self._until(side, key, lambda now: now.stage == "ended") for side, key in keys))
+        await asyncio.gather(*(self._wait_until(side, key, lambda now: now.stage == "ended") for side, key in keys))
 
-    async def _until(
+    async def _wait_until(
         self, side: ChannelSide, key: Digest, is_reached: Callable[[ChannelState], bool], wait_s: float = WAIT_S
     ) -> ChannelState:
         for _ in range(int(wait_s / LOOK_S)):
@@ -187,6 +187,6 @@ class ChannelHandler:
         )
 
 
-def _is_of(caller: Caller, state: ChannelState) -> bool:
+def _is_visible(caller: Caller, state: ChannelState) -> bool:
     """Return whether `caller` may see the channel. A tenant sees only the channels of its own keys."""
     return caller.sees(state.opened.payer if state.side == "payer" else state.opened.payee)

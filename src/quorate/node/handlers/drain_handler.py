@@ -30,28 +30,28 @@ class DrainHandler:
         self._service = node.drain
         self._ledger_client = ledger
         self._channels = channels
-        self._alone = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def drain(self) -> ServiceView:
         """Stop accepting jobs, and return once the ledger has withdrawn this node's offer."""
-        self._require_jobs()
-        async with self._alone:
-            found = await self._drained()
-        return ServiceView(self._service.state, self._under_way(found))
+        self._require_job_role()
+        async with self._lock:
+            found = await self._drain_and_wait()
+        return ServiceView(self._service.state, self._count_jobs(found))
 
     async def resume(self) -> ServiceView:
-        self._require_jobs()
+        self._require_job_role()
         node = self._node
-        async with self._alone:
-            has, found = await self._ledger_client.holdings(node.node_id), await self._service.obligations()
-            lack_micro = node.genesis.bond_micro - has.stake_micro
-            if has.role == "provider" and lack_micro > 0:
-                limit, fix = f"a bond of {in_credits(node.genesis.bond_micro)}", f"run quorate stake add {lack_micro}"
+        async with self._lock:
+            funds, found = await self._ledger_client.holdings(node.node_id), await self._service.obligations()
+            missing = node.genesis.bond_micro - funds.stake_micro
+            if funds.role == "provider" and missing > 0:
+                limit, fix = f"a bond of {in_credits(node.genesis.bond_micro)}", f"run quorate stake add {missing}"
                 raise TooFewCredits(
                     "this provider has too little stake to post an offer", field="stake", limit=limit, fix=fix
                 )
             await self._service.change("serving")
-        return ServiceView(self._service.state, self._under_way(found))
+        return ServiceView(self._service.state, self._count_jobs(found))
 
     async def leave(self) -> DepartureView:
         node = self._node
@@ -59,14 +59,14 @@ class DrainHandler:
             fix = "first appoint other governors with quorate network govern, or pause with quorate node stop"
             raise PolicyRefused("a governor of the network cannot leave", field="node", fix=fix)
         self._require_no_ledger()
-        self._require_jobs()
-        async with self._alone:
+        self._require_job_role()
+        async with self._lock:
             self._require_idle(await self._service.obligations())
-            self._require_idle(await self._drained())  # it may have been drawn for a job meanwhile
-            await self._seats_handed_over()
+            self._require_idle(await self._drain_and_wait())  # it may have been drawn for a job meanwhile
+            await self._await_replica_handover()
             await self._service.change("left")
             await self._channels.close_all()
-            own, member = await self._stake_taken(), node.members.get(node.node_id)
+            own, member = await self._withdraw_stake(), node.members.get(node.node_id)
             accounts = [own, await self._ledger_client.holdings(member.user)] if member and member.user else [own]
             free_micro = sum(one.balance_micro for one in accounts)
             bound_micro = sum(map(_bound_micro, accounts))
@@ -92,7 +92,7 @@ class DrainHandler:
                 fix = f"first have the governors run quorate network remove {one.name}"
                 raise PolicyRefused("this machine cannot leave while it runs a validator", field="node", fix=fix)
 
-    def _require_jobs(self) -> None:
+    def _require_job_role(self) -> None:
         if self._node.members.is_removed:
             raise NotAMember(
                 "this node is no longer a member of the network", field="node", fix="run quorate node stop"
@@ -105,15 +105,15 @@ class DrainHandler:
                 fix=fix,
             )
 
-    def _under_way(self, found: Obligations) -> int:
+    def _count_jobs(self, found: Obligations) -> int:
         return max(found.agreements, *(role.count_active_jobs() for role in self._node.roles))
 
     def _require_idle(self, found: Obligations) -> None:
-        if jobs := self._under_way(found):
+        if jobs := self._count_jobs(found):
             why = f"this node is {self._service.state} and has {jobs} {'job' if jobs == 1 else 'jobs'} in progress"
             raise JobsUnderWay(why, field="node", fix="run quorate node drain --wait, then leave")
 
-    async def _drained(self) -> Obligations:
+    async def _drain_and_wait(self) -> Obligations:
         if self._service.wish == "serving":
             await self._service.change("drained")
         for _ in range(LOOKS_MAX):
@@ -126,24 +126,24 @@ class DrainHandler:
             fix="try again later",
         )
 
-    async def _seats_handed_over(self) -> None:
+    async def _await_replica_handover(self) -> None:
         """Wait until other providers take over this node's service replicas. Its bonds stay locked until then."""
         for _ in range(LOOKS_MAX):
-            if not (seats := (await self._service.obligations()).seats):
+            if not (services := (await self._service.obligations()).seats):
                 return
             await asyncio.sleep(LOOK_S)
-        why = f"this node is drained, but no other provider has taken over its replica of {', '.join(seats[:4])}"
+        why = f"this node is drained, but no other provider has taken over its replica of {', '.join(services[:4])}"
         raise JobsUnderWay(why, field="node", fix="leave when another operator has joined, or the service has ended")
 
-    async def _stake_taken(self) -> Holdings:
+    async def _withdraw_stake(self) -> Holdings:
         """Start withdrawing the node's own stake. Stake lent by the treasury stays until the membership ends."""
         node = self._node
-        has = await self._ledger_client.holdings(node.node_id)
-        if has.stake_micro <= has.lent_micro:
-            return has
+        holdings = await self._ledger_client.holdings(node.node_id)
+        if holdings.stake_micro <= holdings.lent_micro:
+            return holdings
         take = TakeStake(
             network=node.network,
-            amount_micro=MicroCredits(has.stake_micro - has.lent_micro),
+            amount_micro=MicroCredits(holdings.stake_micro - holdings.lent_micro),
             expires_ms=Millis(node.ports.clock.now_ms() + 2 * CLOCK_SKEW_MS_MAX),
             nonce=node.ports.entropy.draw(32),
         )
@@ -163,6 +163,6 @@ class DrainHandler:
         raise NoNetwork("the ledger has not confirmed that the membership has ended", field="ledger", fix=fix)
 
 
-def _bound_micro(has: Holdings) -> int:
-    own_micro = max(0, has.stake_micro + sum(part.amount_micro for part in has.leaving) - has.lent_micro)
-    return own_micro + has.channels_micro
+def _bound_micro(holdings: Holdings) -> int:
+    own_micro = max(0, holdings.stake_micro + sum(part.amount_micro for part in holdings.leaving) - holdings.lent_micro)
+    return own_micro + holdings.channels_micro

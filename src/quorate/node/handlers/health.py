@@ -108,7 +108,7 @@ def summarize_problems(node: Node) -> str:
 
 def _find_awaited(node: Node) -> str:
     """Return what the node or one of its roles still needs before it can work, or an empty text."""
-    return _awaited(node) or next(filter(None, (role.condition().waits_for for role in node.roles)), "")
+    return _find_node_awaited(node) or next(filter(None, (role.condition().waits_for for role in node.roles)), "")
 
 
 def metrics_of(node: Node) -> str:
@@ -125,11 +125,11 @@ def metrics_of(node: Node) -> str:
     )
 
 
-def _awaited(node: Node) -> str:
+def _find_node_awaited(node: Node) -> str:
     if node.disk.lack:
         return f"disk space: {node.disk.lack}"
-    if trouble := node.transactions.clock_trouble:
-        return f"the ledger: {trouble}"
+    if problem := node.transactions.clock_trouble:
+        return f"the ledger: {problem}"
     reached = filter(None, map(node.members.get, node.peers() | {node.node_id}))
     if not any(one.role in ("sequencer", "validator") for one in reached):
         return LEDGER_CONNECTION
@@ -161,11 +161,11 @@ def ledger_of(node: Node) -> LedgerView:
         )
     newest, reached = node.validator_history.newest, node.peers() | {node.node_id}
     admitted = {one.account: one for one in node.members.all() if one.role == "validator"}
-    seats = {key: (one.operator, 0) for key, one in admitted.items() if not one.removed_ms}
-    seats |= {seat.account: (seat.operator, seat.power) for seat in newest.seats}
+    powers = {key: (one.operator, 0) for key, one in admitted.items() if not one.removed_ms}
+    powers |= {seat.account: (seat.operator, seat.power) for seat in newest.seats}
     validators = tuple(
         ValidatorView(key.hex(), admitted[key].name if key in admitted else "", *seat, key in reached)
-        for key, seat in seats.items()
+        for key, seat in powers.items()
     )
     height = max(role.condition().height for role in node.roles)
     try:

@@ -63,20 +63,20 @@ class Releases:
         self._requests = PeerRequests[Signed](node)
         self._upgraded = asyncio.Event()
         node.read(AskRelease, self._asked)
-        node.read(ReleaseReport, self._reported)
-        node.members.on_upgraded.append(lambda turn: turn.after.append(self._saved_upgrade))
+        node.read(ReleaseReport, self._on_report)
+        node.members.on_upgraded.append(lambda turn: turn.after.append(self._on_upgrade_saved))
 
     def _asked(self, message: Message, turn: Turn) -> None:
         node = self._node
         report = ReleaseReport(node.network, __version__, NEWEST, node.ports.clock.now_ms())
         turn.send(message.sender, report, after_save=False)
 
-    def _reported(self, message: Message, turn: Turn) -> None:
+    def _on_report(self, message: Message, turn: Turn) -> None:
         release = decode(message.body, ReleaseReport).release
         if release.isascii() and release.isprintable():  # it is printed to terminals
             self._requests.answered(message.sender, message.sender, message.evidence)
 
-    def _saved_upgrade(self) -> None:
+    def _on_upgrade_saved(self) -> None:
         self._upgraded.set()
         self._node.spawn(self._stop_if_too_old())
 
@@ -84,14 +84,14 @@ class Releases:
         require_spoken(self._node.members.protocol)
 
     async def _poll(self) -> list[_Polled]:
-        node, question = self._node, AskRelease(self._node.network)
+        node, request = self._node, AskRelease(self._node.network)
         await node.contacts.look_for(node.members.ids)
         reached = node.peers() | {node.node_id}
 
         async def polled(member: KnownMember) -> _Polled:
             if member.account not in reached:
                 return _Polled(member, False, None)
-            report = await self._requests.ask(Outgoing(member.account, question), member.account, REPORT_S)
+            report = await self._requests.ask(Outgoing(member.account, request), member.account, REPORT_S)
             return _Polled(member, True, report)
 
         return await asyncio.gather(*(polled(one) for one in node.members.all() if not (one.is_user or one.removed_ms)))
@@ -135,18 +135,18 @@ class Releases:
             node.network, protocol, reports, tuple(one.member.account for one in polled if not one.signed)
         )
         self._upgraded.clear()
-        answer = await node.part(LedgerClient).submit(transaction, node.node_id + value_digest(transaction))
-        if answer is not None and answer.status == Status.TOO_FEW_APPROVALS:
-            raise build_refusal_error(answer.status, answer.detail, "approvals")
-        if answer is not None and answer.status != Status.OK:
+        response = await node.part(LedgerClient).submit(transaction, node.node_id + value_digest(transaction))
+        if response is not None and response.status == Status.TOO_FEW_APPROVALS:
+            raise build_refusal_error(response.status, response.detail, "approvals")
+        if response is not None and response.status != Status.OK:
             why = (
-                f"the ledger reports that its {answer.detail} is not ready for the upgrade"
-                if answer.status == Status.NOT_READY
+                f"the ledger reports that its {response.detail} is not ready for the upgrade"
+                if response.status == Status.NOT_READY
                 else ""
             )
             fix = "see quorate ledger status, and compare the clocks; then try again"
             raise PolicyRefused(why or "the ledger cannot read the reports of its validators", field="ledger", fix=fix)
-        if answer is not None and node.members.protocol < protocol:
+        if response is not None and node.members.protocol < protocol:
             await set_within(self._upgraded, 1000 * ANSWER_S)
         if node.members.protocol < protocol:
             fix = "do not downgrade any machine, and run the command again"
