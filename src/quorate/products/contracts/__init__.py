@@ -1,5 +1,4 @@
-"""Contracts: programs with state and money on the ledger, whose calls are jobs.
+"""Deploys and reads contracts: programs with state and money on the ledger, whose calls are jobs.
 
-This folder deploys and reads them. Their language is in `language/`, their engines are in `execute/contracts/`, and
-the rules for their money are in `ledger/contracts.py`.
+See `language/` for their language, `execute/contracts/` for engines, and `ledger/contracts.py` for their money.
 """

@@ -1,4 +1,4 @@
-"""The page of the contracts that this device has deployed, with the state of one."""
+"""The dashboard page that lists the contracts deployed from this device, and shows the selected contract's state."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LISTED_MAX = 50
 
 async def show(request: PageRequest) -> Page:
     client = request.client
-    await client.node_state()  # so that this page too says when the node is gone
+    await client.node_state()  # fails if the node is down, so that this page reports it too
     deployed, chosen = client.contracts(), request.text("contract").lower()
     listed = {"deployed": deployed, "names": {one: contract_name(client, one) for one in deployed[:LISTED_MAX]}}
     if not chosen:

@@ -1,4 +1,4 @@
 """Models: transcribe, speak, translate, embed, chat and classify photos at providers, with a vote.
 
-This folder is the buyer's side. `execute/functions/catalogue/` lists the models, and `quorate_models` computes them.
+This package is the buyer's side. `execute/functions/catalogue/` lists the models, and `quorate_models` runs them.
 """

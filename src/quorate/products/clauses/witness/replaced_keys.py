@@ -1,4 +1,4 @@
-"""A did:quorate signs texts with its first keys only. Once the ledger has replaced those, a thief may have them."""
+"""Finds signers whose keys were replaced. A did:quorate signs texts only with its first keys, which may be stolen."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.model.users.grant import DID, account_of
 
 
 async def replaced_among(client: Client, dids: Iterable[str]) -> list[str]:
-    """Raises NoNetwork if the ledger is silent. A signer needs no account, and then has no keys to replace."""
+    """Return the DIDs whose keys the ledger has replaced. Raise NoNetwork if the ledger does not respond."""
     replaced = []
     for did in (did for did in dids if did.startswith(DID)):
         with suppress(UnknownAccount):

@@ -1,4 +1,4 @@
-"""Runs a witness on this machine: with its clock, and with a folder beside the witness's keys for each log."""
+"""Runs a witness with the system clock and, for each log, a directory next to the witness's keys."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ async def run_witness(
     peers: Callable[[], dict[str, bytes]],
     since_ms: int | None,
 ) -> None:
-    """Works until it is cancelled. Raises LogForked."""
+    """Run until cancelled. Raise LogForked if the log forks."""
     make_private_folder(folder := witness_folder(client, policy.log_key))
-    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
+    store = SqliteStore(folder / "store.db")  # its lock keeps other processes out of this directory
     try:
         tools = WitnessContext(
             client, AgentClient(office), store, DiskFolder(folder), SystemClock(), report, peers, since_ms

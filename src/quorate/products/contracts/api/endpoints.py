@@ -1,4 +1,4 @@
-"""The endpoints of contracts, and the guards that keep the contracts of tenants apart."""
+"""The API endpoints for contracts, and the guards that isolate the contracts of different tenants."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def _deployment(call: TenantCall, request: DeployOrder) -> ContractHead:
     deployment = decode(request.deployment.body, Deployment)
     require_signers(call, "deployer", request.deployment.signer, deployment.deployer)
     with usage_of(call).taking(call.caller.space, len(request.program) + len(request.state), {}):
-        # First, because the ledger may take the contract although its answer never comes.
+        # Record the tenant's contract first, because the ledger may accept it even if the response is lost.
         usage_of(call).add_contract(call.caller.space, body_digest("deployment", request.deployment.body))
         return _opened(call, await call.run(request))
 

@@ -51,7 +51,7 @@ class Contracts:
         self._quote = quote
 
     async def head(self, contract: str, *accounts: bytes) -> ContractHead:
-        """A call is built from this answer, and its deposit goes to the contract that the answer names."""
+        """Fetch a contract's head, and verify that it is the right one, because a call's deposit goes to it."""
         key = digest_named(contract, "contract")
         answer = await self._api.ask(endpoints.contract, AskContract(self._parties.network, key, accounts))
         carried = next((value_digest(one.deployment) for one in self._genesis.contracts if one.contract == key), None)

@@ -1,4 +1,4 @@
-"""Chooses how the calls of a new contract will be proved, and asks the network what that means."""
+"""Chooses the proof method for the calls of a new contract, and drafts a sample call to get a quote for it."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from quorate.verify.methods import DEFAULT_FOR_SEVERAL, choose_proof, method_of
 
 
 def chosen_proof(method: ProofMethod | None, replicas: int | None, threshold: int) -> Proof | None:
-    """The proof that the owner chose; None if the owner left it to `usual_proof`. Raises ContradictoryOptions or
-    InvalidField."""
+    """Return the proof method that the options select, or None if `usual_proof` should choose it."""
     method = method or DEFAULT_FOR_SEVERAL
     if replicas is None and method == DEFAULT_FOR_SEVERAL:
         if threshold:
@@ -42,7 +41,7 @@ def chosen_proof(method: ProofMethod | None, replicas: int | None, threshold: in
 
 
 def usual_proof(operators: int, why: str = "") -> Proof:
-    """The usual quorum. Raises CohortTooLarge, which says `why` there are too few operators."""
+    """Return the default quorum. If there are too few operators, raise CohortTooLarge with `why` as the reason."""
     fix = "wait for more providers, or pass --proof trust, which lets one provider alone control the contract's money"
     return usual_quorum(operators, "the contract" + (f" ({why})" if why else ""), fix)
 
@@ -52,7 +51,7 @@ def deployment_of(parties: Parties, contract: Contract, proof: Proof, nonce: byt
 
 
 def call_before_deployment(parties: Parties, contract: Contract, proof: Proof) -> Draft:
-    """A call of a contract that is not deployed yet. Use it to ask what calls would cost and who could run them."""
+    """Draft a call of a contract that is not deployed yet, to find out what calls cost and who could run them."""
     head = Head(
         deployment=deployment_of(parties, contract, proof),
         state=contract.state,

@@ -1,8 +1,7 @@
-"""Handles contracts for a requester's node: asks the ledger for heads, fetches programs and states, posts deployments,
-and stores the new states of its own calls.
+"""Handles contracts on a requester's node: queries the ledger for heads, fetches programs and states, posts
+deployments, and stores the new states of its own calls.
 
-If no answering node has the state of a contract, the user gets StateUnresolved and should try again. The contract is
-never treated as empty.
+A contract whose state no reachable node has is never treated as empty: the user gets StateUnresolved and can retry.
 """
 
 from __future__ import annotations
@@ -47,15 +46,15 @@ log = logging.getLogger("quorate.node")
 
 ANSWER_S = 10.0
 PANELS_MAX = 1_000
-"""Of how many contracts a node remembers the prices of the panel."""
+"""The maximum number of contracts whose panel prices are cached. A panel is the providers that run a contract."""
 DEPLOYING = b"deploying "
 DEPLOYED = ("ok", "already_deployed")
 HOLDER_ABSENCE_S = 5.0
-"""A user waits at the API for a contract, and its last holders may be gone for ever."""
+"""How long to wait for an absent holder. It is short because a user is waiting, and the holder may never return."""
 
 
 def _with_deposit(head: ContractHead) -> ContractHead:
-    """Clients copy the balances of a head into the call, where this one asks the members to show the deposit."""
+    """Add the pseudo-account DEPOSIT_ID to the balances. In a call, it makes the members expose the deposit."""
     others = [one for one in head.balances if not head.contract.startswith(one.account)]
     if len(others) > BALANCES_MAX - 2:
         limit = f"{BALANCES_MAX - 2} for a contract that calls deposit()"
@@ -67,7 +66,7 @@ def _with_deposit(head: ContractHead) -> ContractHead:
 
 
 class ContractHandler(ContractPlugin, Asker):
-    """Only a requester's node has one. Get it with `node.part`."""
+    """The contract handler of a requester's node. Get it with `node.part`."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -76,12 +75,12 @@ class ContractHandler(ContractPlugin, Asker):
         self._posting: set[bytes] = set()
         self._prices = FIFOCache[Digest, tuple[Prices, ...]](PANELS_MAX)
         node.read(ContractHead, self._on_head)
-        for one in node.genesis.contracts:  # no other node has their bytes yet
+        for one in node.genesis.contracts:  # no other node has their program and state yet
             hold_head(node.expiry_index, one.contract, one.version, one.deployment.contract.program, one.state)
 
     async def head(self, ask: AskContract) -> ContractHead:
-        """The head of a contract. Its program and state are in the local store when this returns. Raises
-        UnknownContract, StateUnresolved, and NoNetwork if the ledger does not answer."""
+        """Return a contract's head, after fetching its program and state into the local store. Raise UnknownContract,
+        StateUnresolved, or NoNetwork if the ledger does not respond."""
         answer = await self._ask(ask)
         if answer.head and answer.head.panel.due:
             answer = await self._with_panel(ask, answer.head.panel)
@@ -110,8 +109,7 @@ class ContractHandler(ContractPlugin, Asker):
         return RULES[self._node.members.protocol].shows_deposits
 
     async def _with_panel(self, ask: AskContract, before: Panel) -> ContractHead:
-        """The head, after the ledger has drawn a panel for the contract. If the ledger cannot draw one, the contract
-        can still be read."""
+        """Have the ledger draw a panel, and return the new head. The contract stays readable if the draw fails."""
         transaction = DrawPanel(network=ask.network, contract=ask.contract, after_ms=before.drawn_ms)
         answer = await self._answer_to(ask.contract + before.drawn_ms.to_bytes(8, "big"), transaction)
         if answer.status != "ok":
@@ -125,7 +123,7 @@ class ContractHandler(ContractPlugin, Asker):
         raise ledger_silent()
 
     def _on_head(self, message: Message, turn: Turn) -> None:
-        """Ignored unless the ledger sent it."""
+        """Handle a contract head, if the ledger sent it."""
         if not self._node.ports.chain.speaks(message.sender):
             return
         head = decode(message.body, ContractHead)
@@ -133,13 +131,12 @@ class ContractHandler(ContractPlugin, Asker):
         self._heads.answered(message.sender, head.contract, head)
 
     def panel_prices(self, contract: Digest) -> tuple[Prices, ...] | None:
-        """The prices of the members that run the next call, as the ledger reported them last. Empty if there is no
-        panel, None if this node has not asked."""
+        """Return the last known prices of the contract's panel: empty if it has no panel, None if none are cached."""
         return self._prices.get(contract)
 
     async def deploy(self, order: DeployOrder) -> ContractHead:
-        """Puts a contract on the ledger. Repeating the order gives the same answer. Raises InvalidField if the bytes do
-        not match the digests in the contract, and PolicyRefused with the ledger's reason."""
+        """Deploy a contract on the ledger. The call is idempotent. Raise InvalidField if the program or state does not
+        match its digest, and PolicyRefused with the ledger's reason."""
         node = self._node
         node.require_room()
         for bundle in order.bundles:
@@ -162,13 +159,13 @@ class ContractHandler(ContractPlugin, Asker):
             )
         await node.ports.blobs.put_many((order.program, order.state))
         key = body_digest("deployment", order.deployment.body)
-        # If this node never hears the answer, the contract may still exist, and nobody else has its bytes.
+        # If the response is lost, the contract may still exist, and no other node has its program and state.
         node.expiry_index.hold(DEPLOYING + key, (contract.program, contract.state))
         await self._post(key, order.deployment)
         return await self.head(AskContract(network=node.network, contract=key, accounts=()))
 
     async def _post(self, key: Digest, signed: Signed) -> None:
-        """Returns once the ledger has the contract."""
+        """Post a deployment, and return once the ledger has recorded the contract."""
         transaction = Deploy(network=self._node.network, deployment=signed)
         answer = await self._answer_to(key, transaction)
         if answer.status == Status.BALANCE_TOO_LOW:
@@ -178,8 +175,7 @@ class ContractHandler(ContractPlugin, Asker):
             raise build_refusal_error(answer.status, answer.detail, "contract")
 
     async def _answer_to(self, key: bytes, transaction: Deploy | DrawPanel) -> Answer:
-        """Posts `transaction` under `key` and returns the ledger's answer. If several callers wait for it, it is still
-        posted only once."""
+        """Post `transaction` and return the ledger's response. Concurrent callers with one `key` share one post."""
         if key not in self._posting:
             self._posting.add(key)
             self._node.put(lambda turn: self._post_in(turn, key, transaction))
@@ -189,7 +185,7 @@ class ContractHandler(ContractPlugin, Asker):
         raise ledger_silent()
 
     def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
-        turn.saves_side_rows = True  # what is held for the transaction is on disk before it is sent
+        turn.saves_side_rows = True  # persist the holds on blobs before sending the transaction
         self._node.transactions.post(self, key, Post(transaction), turn)
 
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
@@ -200,7 +196,7 @@ class ContractHandler(ContractPlugin, Asker):
         self._answers.answered(self._node.ports.chain.address, key, answer)
 
     def _end_deploying(self, key: Digest, transaction: Deploy, answer: Answer, turn: Turn) -> None:
-        """Ends the hold of a deployment, also if nobody waits for the answer any more."""
+        """Release the temporary hold on a deployment's blobs, even if no caller still waits for the response."""
         if answer.status in DEPLOYED:
             contract = decode(transaction.deployment.body, Deployment).contract
             hold_head(self._node.expiry_index, key, 0, contract.program, contract.state)
@@ -208,7 +204,7 @@ class ContractHandler(ContractPlugin, Asker):
         turn.saves_side_rows = True
 
     def note_prices(self, answer: Answer) -> None:
-        """Forgets the prices of panels if a member has changed its own."""
+        """Clear the cached panel prices if the ledger's response shows that a member has raised its price."""
         if answer.status == Status.PRICE_BELOW_OFFER:
             self._prices.clear()
 
@@ -218,7 +214,7 @@ class ContractHandler(ContractPlugin, Asker):
         hold_head_after(self._node.expiry_index, job, settlement)
 
     async def agreed_output(self, state: JobState) -> bytes:
-        """The agreed output of a call, from a copy in the local store. Empty if there is none."""
+        """Return the agreed output of a call from the local store, or empty bytes if it is not there."""
         vote = state.verdict.vote if state.verdict else None
         for arrival in state.arrivals:
             data = await self._node.ports.blobs.get(arrival.result_digest) if arrival.stored else None
@@ -227,14 +223,14 @@ class ContractHandler(ContractPlugin, Asker):
         return b""
 
     async def filled(self, state: JobState, wish: Post) -> Post:
-        """Adds the output of a call to the transaction that settles it, because the ledger applies its effects."""
+        """Add a call's output to the transaction that settles the call, because the ledger applies its effects."""
         if not isinstance(wish.transaction, Settle) or not state.verdict or not state.verdict.accepted:
             return wish
         outcome = await self.agreed_output(state)
         return Post(msgspec.structs.replace(wish.transaction, outcome=outcome), own=wish.own)
 
     async def keep_state(self, state: JobState) -> None:
-        """Stores the new state after a call, so that the next call finds it here."""
+        """Store the contract's new state after a call, so that the next call finds it locally."""
         call, ruled = state.value.core.call, state.settled
         if call is None or ruled is None or ruled.call is None or ruled.call.result != "applied":
             return
@@ -248,5 +244,5 @@ class ContractHandler(ContractPlugin, Asker):
             log.warning("the state of contract %s could not be stored: %s", call.contract.hex()[:8], fault)
             return
         if after:
-            # Store it in a turn: a turn waits while the disk is full.
+            # Store it in a turn of the node's main loop, because a turn waits while the disk is full.
             self._node.put(lambda turn: turn.blobs.append(after))

@@ -1,6 +1,6 @@
-"""Keeps the program of each contract that a node has dealt with, and the newest state that it knows of.
+"""Retains the program and the newest known state of each contract that a node has dealt with, without a time limit.
 
-The ledger has only their digests, so a contract is lost if all nodes remove these bytes. They have no time limit.
+The ledger stores only their digests, so a contract is lost if all nodes delete these blobs.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from quorate.node.retention.expiry_index import ExpiryIndex
 
 
 class PossibleHeads(msgspec.Struct, array_like=True):
-    """The holders of states that may be the head of one contract, each with the version that it would have."""
+    """The states that may be a contract's head: the key of each state's hold, with the version that it would have."""
 
     versions: dict[bytes, int] = {}
 
 
 class StateRetention(ProviderPlugin):
-    """Holds the states of the calls that a provider has run."""
+    """Retains the states of the calls that a provider has run."""
 
     def __init__(self, node: Node) -> None:
         self._index = node.expiry_index
@@ -34,15 +34,14 @@ class StateRetention(ProviderPlugin):
             self._index.hold(settlement.agreement, ())
 
     def missed_settlement(self, job: Job, agreement: bytes) -> None:
-        """Either the state before the call or the one that `agreement` holds may be the head. Both stay until this
-        node learns of a newer head than the call ran on."""
+        """Retain the states before and after the call, as either may be the head, until a newer head is known."""
         if call := job.core.effective_call:
             hold_head(self._index, call.contract, call.version, job.core.program.digest, call.state)
             _release_outdated(self._index, call.contract, {agreement: call.version + 1})
 
 
 def hold_head(expiry_index: ExpiryIndex, contract: Digest, version: int, program: Digest, state: Digest) -> None:
-    """Notes a head that the ledger has stated. The state before it may go. An older head changes nothing."""
+    """Retain a head that the ledger reported, and release the previous state. Ignore an older head."""
     known = expiry_index.rows.load("held_version", contract)
     if known is None or int.from_bytes(known) < version:
         expiry_index.rows.put("held_version", contract, version.to_bytes(8))
@@ -51,13 +50,13 @@ def hold_head(expiry_index: ExpiryIndex, contract: Digest, version: int, program
 
 
 def hold_head_after(expiry_index: ExpiryIndex, job: Job, settlement: Settlement) -> None:
-    """Notes the head after a job, if it was a call."""
+    """Retain the head that results from a job, if the job was a contract call."""
     if call := settlement.call:
         hold_head(expiry_index, call.contract, call.version, job.core.program.digest, call.state)
 
 
 def _release_outdated(expiry_index: ExpiryIndex, contract: Digest, added: dict[bytes, int]) -> None:
-    """Ends the holds for versions up to the known head, which has a hold of its own. Remembers the others."""
+    """Release the holds on versions up to the known head, which has its own hold, and record the remaining ones."""
     row = expiry_index.rows.load("possible_heads", contract)
     versions = (unpack(row, PossibleHeads).versions if row else {}) | added
     if versions:

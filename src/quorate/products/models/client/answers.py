@@ -1,4 +1,4 @@
-"""What a model has answered, and the jobs behind it."""
+"""The output of a model, and the jobs that produced it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chooses the model for the name of a task."""
+"""Chooses a model for a task, based on what providers sell."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ if TYPE_CHECKING:
 
 
 class Sellers(NamedTuple):
-    """How many operators sell each name: as the catalogue's build, and as any other."""
+    """How many operators sell each name: in `models` with the catalogue's build, and in `others` with any other."""
 
     models: Counter[str]
     others: Counter[str]
 
     def means_other(self, name: str) -> bool:
-        """Most operators decide, so that one cannot take a name from all. In a tie the name of a task goes to their own
-        function, because the model has a second name."""
+        """Return whether `name` refers to a function outside the catalogue. The majority of operators decides, so that
+        none can hijack a name. In a tie, a task's name refers to that function, as the model also has its own name."""
         if find_model(name):
             return self.others[name] > self.models[name]
         return self.others[name] >= max(1, *(self.models[model.name] for model in models_of(name)))
 
     @property
     def buyable(self) -> Counter[str]:
-        """A job gets the build that most operators sell."""
+        """The seller counts of the names for which a job would get the catalogue's build."""
         return Counter({name: count for name, count in self.models.items() if not self.means_other(name)})
 
 
@@ -53,13 +53,13 @@ async def sellers(client: Client, operators: Collection[str] = (), regions: Coll
 
 
 def resolve_model(name: str) -> CatalogueModel | None:
-    """Return the one model that `name` stands for. For `hf:...` it asks the hub, and blocks: a provider's word could
-    pass off other files as that revision."""
+    """Return the model called `name`, if any. For `hf:...` this blocks to query the Hugging Face hub, because a
+    provider could pass off other files as that revision."""
     return describe_hub_model(name) if name.startswith(HUB_PREFIX) else find_model(name)
 
 
 def best_sold(name: str, sold: Counter[str], needed: int = SMALL_QUORUM.replicas) -> CatalogueModel:
-    """The model of this name, or the best of this task that `needed` operators sell, or else the one that most do."""
+    """Return the named model, or the task's best model that `needed` operators sell, or else its most sold one."""
     if name in catalogue():
         return catalogue()[name]
     best = max(models_of(name), key=lambda model: min(needed, sold[model.name]))

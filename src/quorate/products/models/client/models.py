@@ -252,7 +252,7 @@ class Models:
         Yields:
             The answer of each job, in order. Timestamps in a transcript count from the start of the whole audio.
         """
-        # The order of the arguments is part of the job, so a key must find the same one as with the task's method.
+        # Argument order is part of the job. Use the order of the task's method, so that a key finds the same job.
         method = getattr(self, task.replace("-", "_")) if task in PLANNERS else self.pieces
         known = {name: arguments[name] for name in inspect.signature(method).parameters if name in arguments}
         purchase = await self._purchase(task, given, model, terms, known | arguments)

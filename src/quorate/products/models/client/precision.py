@@ -65,7 +65,7 @@ def narrow_sellers(task: str, words: Sequence[str], sold: Counter[str]) -> Count
 
 
 def remove_argument(model: CatalogueModel, words: Sequence[str]) -> tuple[str, ...]:
-    """Return the arguments without the precision, which the model does not read. Raises if the model has another."""
+    """Return the arguments without `precision`, which the model does not read. Raise if the model's differs."""
     if (asked := read_precision(words)) and asked != precision_of(model):
         raise InvalidField(
             f"{model.name} runs in {precision_of(model)}, not in {asked}",

@@ -14,20 +14,20 @@ from quorate.errors import QuorateError
 from quorate.execute.functions.catalogue import CatalogueModel, PublishedFile, converted_folder, hub
 
 KEPT_S = 600
-"""A hub that cannot be reached delays only one request in this time."""
+"""How long results are cached, so that an unreachable hub delays only one request in this period."""
 
 
 def find_file(model: CatalogueModel, path: str) -> Path | None:
-    """Return a file with the hash that the catalogue lists for `path`, or None if it cannot be had.
+    """Return a file with the hash that the catalogue lists for `path`, or None if it is unavailable.
 
-    It is taken from the model's folder if the model was added on this machine, and otherwise from the hub.
+    It is taken from the model's directory if the model was added locally, and otherwise from the hub.
     """
     file = next((file for file in model.files if file.path == path), None)
     return _find_checked(model, file) if file else None
 
 
 def read_settings(model: CatalogueModel, path: str) -> dict[str, Any]:
-    """Return the fields of one of the model's JSON files, or none if it cannot be had."""
+    """Return the fields of one of the model's JSON files, or an empty dict if the file is unavailable."""
     found = find_file(model, path)
     return dict(json.loads(found.read_bytes())) if found else {}
 

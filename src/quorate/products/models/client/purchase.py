@@ -1,7 +1,7 @@
 """Buys a job for each piece of a plan, several at a time.
 
-Each attempt at a piece has a key of its own, derived from that of the whole. So the node's jobs are the only record of
-what is done, and the same key later finds them again.
+Each attempt at a piece has its own idempotency key, derived from the purchase's key. The node's jobs are thus the only
+record of progress, and a later run with the same key finds them again.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ ATTEMPTS = 3
 AT_ONCE_MAX = 16
 SETTLING_S = 5.0
 FUEL_MARGIN = 2
-"""A budget has to buy so many times the processor time in the catalogue. A job that runs out is paid for nothing."""
+"""The budget must cover this multiple of the catalogue's CPU time, because a job that runs out of fuel still costs."""
 
 
 class Purchase:
@@ -58,7 +58,7 @@ class Purchase:
         self._weights = [run_ms_of(plan, piece) for piece in plan.pieces]
 
     def draft(self, index: int, spent_micro: int = 0) -> Draft:
-        """Each piece has a fixed share of the budget, so that together they cannot exceed it."""
+        """Draft the job of one piece. Each piece has a fixed share of the budget, so the total cannot exceed it."""
         budget = self._terms.budget_micro
         share = None if budget is None else max(1, budget * self._weights[index] // sum(self._weights) - spent_micro)
         return draft_of(self.plan, self.plan.pieces[index], self._terms, share)
@@ -67,7 +67,7 @@ class Purchase:
         return bool(self._terms.key) and await self._client.knows(self.key, self.draft(0))
 
     async def quotes(self) -> list[Quote]:
-        """One for each piece. Raises a UserError if any of them cannot be had."""
+        """Return a quote for each piece. Raise a UserError if any piece cannot be bought."""
         if not self._quotes:
             await self._require_budget()
             self._quotes = [(await self._fit(self.draft(index))).quote for index in range(len(self._weights))]
@@ -109,7 +109,7 @@ class Purchase:
                 yield self.plan.answer([output], [bought], next(places))
 
     async def _at_once(self) -> int:
-        """Enough to give each provider a piece, and one more to fill the gaps."""
+        """Return how many pieces to run at once: enough to keep all providers busy, plus one to fill gaps."""
         if await self.is_begun():  # finished pieces need no provider
             with contextlib.suppress(errors.UserError):
                 await self.quotes()
@@ -152,7 +152,7 @@ class Purchase:
         return result.decrypt(), Bought(view, paid_micro, result.check_line, result.is_checked, result.is_doubted)
 
     async def _attempts(self, index: int) -> tuple[JobView, Result, int]:
-        """Also returns what the failed ones cost. A single job has only its own rounds, like any other."""
+        """Run a piece with retries, and also return the cost of failed attempts. A lone piece is not retried."""
         spent_micro, attempt, left = 0, 0, ATTEMPTS
         while True:
             job, is_new = await self._submitted(self.draft(index, spent_micro), self._key_of(index, attempt))
@@ -173,12 +173,12 @@ class Purchase:
         return hashlib.sha256(f"{index} {attempt} {self.key!a}".encode()).hexdigest() if index or attempt else self.key
 
     async def _submitted(self, draft: Draft, key: str) -> tuple[str, bool]:
-        """The job, and whether it is new."""
+        """Submit the job unless its key already exists. Return the job id, and whether the job is new."""
         job = await self._job_of(key, draft)
         if is_new := not job:
             try:
                 job = await self._client.submit((await self._fit(draft)).draft, key)
-            except errors.JobError:  # it ended before its draw
+            except errors.JobError:  # the job may exist, but have failed before providers were drawn
                 if not (job := await self._job_of(key, draft)):
                     raise
         self.on_job(job)
@@ -197,12 +197,12 @@ class Purchase:
 
 
 def name_memory_need(error: errors.JobFailed, plan: Plan, given_bytes: int) -> None:
-    """The usual advice doubles the limit, and each try is paid for."""
+    """Suggest the memory that the model needs. The generic advice is to double the limit, and each try costs money."""
     if given_bytes < (needed_bytes := plan.model.call_memory_bytes):
         error.fix = f"pass --memory-mib {-(-needed_bytes // MIB)}, the usual memory for a call of {plan.model.name}"
 
 
 def in_terms_of_whole(error: errors.JobFailed, plan: Plan, piece: Piece) -> errors.JobFailed:
-    """A model counts the lines of its own piece."""
+    """Return the error with its line numbers counted from the start of the whole input instead of the piece."""
     said = re.sub(r"\b(line|text) (\d+)", lambda at: f"{at[1]} {int(at[2]) + piece.texts_before}", error.message)
     return errors.JobFailed(said, field=error.field, fix=error.fix)

@@ -1,4 +1,4 @@
-"""The terms on which the pieces of an input are bought, and the draft of each."""
+"""The terms on which the pieces of an input are bought, and the job draft for each piece."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.products.models.client.tasks.plan import Piece, Plan
 
 START_MS = 60_000
 SLOWDOWN = 12
-"""How much slower than the catalogue's figure a provider may be. On a local network, all share a few cores."""
+"""The factor by which a provider may be slower than the catalogue's figure. Local providers share a few cores."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,7 +36,6 @@ class Terms:
     """
 
     budget_micro: int | None = None
-    """The most for all pieces together, with their failed attempts."""
     key: str = ""
     public: bool = False
     limits: AskedLimits = field(default_factory=AskedLimits)
@@ -50,7 +49,7 @@ def cpu_ms_of(plan: Plan, piece: Piece) -> int:
 
 
 def run_ms_of(plan: Plan, piece: Piece) -> int:
-    """The ledger bills no more seconds than a job may run, so this covers the length of the sound."""
+    """Return a piece's time limit. It is at least the audio's length, as the ledger bills no seconds beyond it."""
     return min(DAY_MS, max(piece.sound_ms, START_MS + SLOWDOWN * cpu_ms_of(plan, piece)))
 
 

@@ -1,1 +1,1 @@
-"""Decodes sound and photos before they are sealed, because decoders give other bytes on other machines."""
+"""Decodes audio and photos on the client before they are sealed, because decoder output differs between machines."""

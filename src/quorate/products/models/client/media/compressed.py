@@ -1,5 +1,4 @@
-"""Decodes compressed sound, and the sound of a video, with PyAV. FFmpeg plays a broken file as far as it goes, so this
-looks for the damage itself."""
+"""Decodes compressed audio and the audio of videos with PyAV, and detects damage that FFmpeg would silently skip."""
 
 from __future__ import annotations
 
@@ -20,14 +19,14 @@ from quorate.errors import UnreadableFile
 from quorate.products.models.client.media import joins, samples, tags
 
 CONTAINERS = "aac,ac3,aiff,amr,ape,asf,au,avi,caf,eac3,flac,flv,matroska,mov,mp3,mpeg,mpegts,nistsphere,ogg,w64,wav,wv"
-"""Playlists are left out: they would open other files and addresses."""
+"""The allowed formats. Playlists are excluded, because they would open other files and URLs."""
 WITH_LENGTH = frozenset(("aiff", "au", "caf", "flac", "matroska", "mov", "wv"))
-"""These declare their length. For others FFmpeg guesses it from the size."""
+"""The formats that declare their duration. For others, FFmpeg estimates it from the file size."""
 FROM_ZERO = frozenset(("flac", "matroska", "ogg"))
-"""In these, a late start may be a lost beginning."""
+"""The formats in which a first timestamp above zero may mean that the beginning is lost."""
 SLACK_S = 0.5
 JITTER_S = 0.1
-"""A browser stamps its frames with the time of their arrival."""
+"""The tolerated error in timestamps. Browsers stamp recorded frames with their time of arrival."""
 FLAC_JITTER_S = 0.001
 MP3_TAGS = (b"ID3", b"TAG", b"LYRICS")
 PACKETS_KEPT = 50
@@ -50,7 +49,7 @@ def blocks_of(file: IO[bytes], name: str, warnings: list[str]) -> Iterator[sampl
 
 def _opened(file: IO[bytes], name: str) -> InputContainer:
     file.seek(0)
-    nameless: Any = SimpleNamespace(read=file.read, seek=file.seek, tell=file.tell)  # a suffix would sway FFmpeg
+    nameless: Any = SimpleNamespace(read=file.read, seek=file.seek, tell=file.tell)  # hides the suffix from FFmpeg
     try:
         container = av.open(nameless, "r", container_options={"format_whitelist": CONTAINERS}, metadata_errors="ignore")
     except (av.FFmpegError, OSError, ValueError):
@@ -63,7 +62,7 @@ def _opened(file: IO[bytes], name: str) -> InputContainer:
 
 
 def _require_whole(file: IO[bytes], name: str, warnings: list[str]) -> None:
-    """Reads the packets without decoding them, which is quick. All tracks count: a picture may outlast its sound."""
+    """Check for truncation without decoding. All tracks count, because the video may be longer than the audio."""
     has_frame_count = _has_mp3_frame_count(file)
     with _opened(file, name) as container:
         kind = _kind(container)
@@ -80,12 +79,12 @@ def _require_whole(file: IO[bytes], name: str, warnings: list[str]) -> None:
             first_place = first_place or last_place
             if kind == "mp3" and junk_s is None and _is_mp3_junk(packet):
                 junk_s = end_s
-            ticks = 0 if kind == "ogg" else packet.duration or 0  # that of a trimmed last packet can wrap around
+            ticks = 0 if kind == "ogg" else packet.duration or 0  # a trimmed last packet's duration can overflow
             end_s = max(end_s, ((packet.pts or 0) + ticks) * ticks_s.get(packet.stream_index, 0))
             samples.require_length(name, end_s - start_s)
     if kind == "ogg":
         _require_whole_ogg(file, name)
-    elif kind == "flac":  # FFmpeg would decode a second one with the format of the first
+    elif kind == "flac":  # FFmpeg would decode an appended FLAC file with the format of the first
         joins.require_none_after(file, name, first_place)
     elif last_place:
         joins.require_none_after(file, name, last_place)
@@ -101,13 +100,13 @@ def _require_whole(file: IO[bytes], name: str, warnings: list[str]) -> None:
 
 
 def _is_mp3_junk(packet: av.Packet) -> bool:
-    """FFmpeg puts what it skips in front of the next frame, and leaves no gap in time for it."""
+    """Return whether the packet starts with junk. FFmpeg prepends skipped bytes to a frame, leaving no time gap."""
     data = bytes(packet)
     return packet.stream.type == "audio" and data[:2] < b"\xff\xe0" and not any(tag in data for tag in MP3_TAGS)
 
 
 def _ends_within_packet(kind: str, last: Sequence[av.Packet], size_bytes: int) -> bool:
-    """The recording of a live stream ends so too. Frames of an mp3 with the same header have the same size."""
+    """Return whether the file ends mid-packet, as live recordings do. Equal mp3 frame headers imply equal sizes."""
     if kind == "matroska":
         return bool(size_bytes - (last[-1].pos or 0) - last[-1].size > BLOCK_OVERHEAD_BYTES)
     return kind == "mp3" and any(bytes(one)[:3] == bytes(last[-1])[:3] and one.size > last[-1].size for one in last)
@@ -128,7 +127,7 @@ def _has_mp3_frame_count(file: IO[bytes]) -> bool:
 
 
 def _frames(container: InputContainer, name: str) -> Iterator[av.AudioFrame]:
-    """The tags of an mp3 reach its decoder as bad packets, so a moment of those is passed over."""
+    """Yield the decoded frames. An mp3's tags reach the decoder as invalid packets, so a few of those are skipped."""
     lost_s = 0.0
     stream = cast(av.AudioStream, container.streams.best("audio") or container.streams.audio[0])
     if _kind(container) == "flac":
@@ -145,7 +144,7 @@ def _frames(container: InputContainer, name: str) -> Iterator[av.AudioFrame]:
 def _reporting_gaps(
     frames: Iterator[av.AudioFrame], container: InputContainer, name: str, warnings: list[str]
 ) -> Iterator[av.AudioFrame]:
-    """FFmpeg skips damage, which then looks like the pause of a recorder. Only FLAC cannot pause."""
+    """Yield the frames, and warn of gaps, which may be damage or a paused recording. In FLAC, a gap is an error."""
     kind, start_s = _kind(container), _start_s(container)
     missing_s = start_s if kind in FROM_ZERO and start_s > JITTER_S else 0.0
     first_s, due_s = 0.0, math.inf
@@ -165,7 +164,7 @@ def _reporting_gaps(
 
 
 def _without_gaps(frames: Iterator[av.AudioFrame], container: InputContainer) -> Iterator[av.AudioFrame]:
-    """Puts silence where the track starts late or pauses, so that subtitles keep to the picture."""
+    """Insert silence where the track starts late or pauses, so that subtitles stay in sync with the video."""
     clock_s = _start_s(container)
     for frame in frames:
         gap_s = (frame.time or 0) - clock_s
@@ -199,7 +198,7 @@ def _require_whole_ogg(file: IO[bytes], name: str) -> None:
 
 
 def _is_intact(page: bytes) -> bool:
-    """Ogg's checksum is zlib's, with the bits in reverse order and not inverted."""
+    """Verify an Ogg page's checksum, which is zlib's CRC-32 with the bits in reverse order and not inverted."""
     mirrored = bytearray(page.translate(REVERSED_BITS))
     declared, mirrored[CHECKSUM] = int.from_bytes(mirrored[CHECKSUM]), bytes(4)
     return declared == zlib.crc32(mirrored, 0xFFFFFFFF) ^ 0xFFFFFFFF
