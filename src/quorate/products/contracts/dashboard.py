@@ -18,15 +18,15 @@ async def show(request: PageRequest) -> Page:
     deployed, chosen = client.contracts(), request.text("contract").lower()
     listed = {"deployed": deployed, "names": {one: contract_name(client, one) for one in deployed[:LISTED_MAX]}}
     if not chosen:
-        said = f"This device has deployed {plural(len(deployed), 'contract') if deployed else 'no contract'}"
+        title = f"This device has deployed {plural(len(deployed), 'contract') if deployed else 'no contract'}"
         more = "Open one to see its state." if deployed else "Deploy one with quorate contract deploy FILE."
-        return Page("contracts", Headline("good" if deployed else "plain", said, more), {**listed, "head": None})
+        return Page("contracts", Headline("good" if deployed else "plain", title, more), {**listed, "head": None})
     head = (await client.contract(chosen)).head
     assert head is not None
     entries = list((await client.contract_state(chosen)).items())
     needed = method_of(head.deployment.proof).least
-    said = f"Contract {client.name_of(chosen) or short(chosen)} is at version {head.version:,}"
-    headline = Headline("good", said, f"It holds {money(head.balance_micro)} and {plural(len(entries), 'entry')}.")
+    title = f"Contract {client.name_of(chosen) or short(chosen)} is at version {head.version:,}"
+    headline = Headline("good", title, f"It holds {money(head.balance_micro)} and {plural(len(entries), 'entry')}.")
     facts = {**listed, "chosen": chosen, "head": head, "entries": entries, "needed": needed}
     return Page("contracts", headline, facts, again_s=5)
 

@@ -61,7 +61,7 @@ def call_before_deployment(parties: Parties, contract: Contract, proof: Proof) -
         panel=Panel(members=(), prices=(), engine="", drawn_ms=Millis(0), due=True),
     )
     nowhere = Digest(bytes(DIGEST_BYTES))
-    told = ContractHead(network=parties.network, contract=nowhere, head=head, balances=(), epoch=0, height=0)
+    response = ContractHead(network=parties.network, contract=nowhere, head=head, balances=(), epoch=0, height=0)
     function = contract.functions[0]
     nothing = (0 if parameter.kind == "int" else b"" for parameter in function.parameters)
-    return Builder().call(told, function.name, *nothing).build()
+    return Builder().call(response, function.name, *nothing).build()

@@ -108,17 +108,17 @@ class ContractHandler(ContractPlugin, Asker):
     def _shows_deposits(self) -> bool:
         return RULES[self._node.members.protocol].shows_deposits
 
-    async def _with_panel(self, ask: AskContract, before: Panel) -> ContractHead:
+    async def _with_panel(self, request: AskContract, before: Panel) -> ContractHead:
         """Have the ledger draw a panel, and return the new head. The contract stays readable if the draw fails."""
-        transaction = DrawPanel(network=ask.network, contract=ask.contract, after_ms=before.drawn_ms)
-        answer = await self._answer_to(ask.contract + before.drawn_ms.to_bytes(8, "big"), transaction)
+        transaction = DrawPanel(network=request.network, contract=request.contract, after_ms=before.drawn_ms)
+        answer = await self._answer_to(request.contract + before.drawn_ms.to_bytes(8, "big"), transaction)
         if answer.status != "ok":
-            log.info("panel of contract %s: %s %s", ask.contract.hex()[:8], answer.status, answer.detail)
-        return await self._ask(ask)
+            log.info("panel of contract %s: %s %s", request.contract.hex()[:8], answer.status, answer.detail)
+        return await self._ask(request)
 
-    async def _ask(self, ask: AskContract) -> ContractHead:
+    async def _ask(self, request: AskContract) -> ContractHead:
         chain = self._node.ports.chain
-        if head := await self._heads.ask_ledger(chain, Outgoing(chain.address, ask), ask.contract, ANSWER_S):
+        if head := await self._heads.ask_ledger(chain, Outgoing(chain.address, request), request.contract, ANSWER_S):
             return head
         raise ledger_silent()
 
@@ -222,12 +222,12 @@ class ContractHandler(ContractPlugin, Asker):
                 return data
         return b""
 
-    async def filled(self, state: JobState, wish: Post) -> Post:
+    async def filled(self, state: JobState, post: Post) -> Post:
         """Add a call's output to the transaction that settles the call, because the ledger applies its effects."""
-        if not isinstance(wish.transaction, Settle) or not state.verdict or not state.verdict.accepted:
-            return wish
+        if not isinstance(post.transaction, Settle) or not state.verdict or not state.verdict.accepted:
+            return post
         outcome = await self.agreed_output(state)
-        return Post(msgspec.structs.replace(wish.transaction, outcome=outcome), own=wish.own)
+        return Post(msgspec.structs.replace(post.transaction, outcome=outcome), own=post.own)
 
     async def keep_state(self, state: JobState) -> None:
         """Store the contract's new state after a call, so that the next call finds it locally."""
@@ -240,8 +240,8 @@ class ContractHandler(ContractPlugin, Asker):
             return
         try:
             after = next_state(ContractState.decode(before), outcome)
-        except QuorateError as fault:
-            log.warning("the state of contract %s could not be stored: %s", call.contract.hex()[:8], fault)
+        except QuorateError as error:
+            log.warning("the state of contract %s could not be stored: %s", call.contract.hex()[:8], error)
             return
         if after:
             # Store it in a turn of the node's main loop, because a turn waits while the disk is full.

@@ -262,7 +262,7 @@ class Models:
 
     async def _purchase(self, task: str, given: Any, name: str, terms: Terms, arguments: Mapping[str, Any]) -> Purchase:
         names = [model.name for model in models_of(task)]
-        words = [_word(argument, value) for argument, value in arguments.items() if value is not None]
+        words = [_format_argument(argument, value) for argument, value in arguments.items() if value is not None]
         named = await asyncio.to_thread(resolve_model, resolve_name(name, words))
         if not names or not (named.task == task if named else name in ("", task)):
             fix = f"choose one of {', '.join(names or PLANNERS)}"
@@ -275,7 +275,7 @@ class Models:
         return Purchase(self._client, await asyncio.to_thread(plan_of, model, given, words, terms.piece_size), terms)
 
 
-def _word(name: str, value: object) -> str:
+def _format_argument(name: str, value: object) -> str:
     if name == "schema" and isinstance(value, Mapping):
         try:
             value = json.dumps(dict(value))

@@ -83,9 +83,9 @@ class Purchase:
             quote = (await self._fit(draft_of(self.plan, piece, terms, AMOUNT_MAX))).quote
             needed = max(needed, -(-(quote.most_micro + quote.attempts_micro) * sum(self._weights) // weight))
         if needed > self._terms.budget_micro:
-            said = f"the budget does not cover the {in_credits(needed)} that may be held for {self.plan.summary}"
+            message = f"the budget does not cover the {in_credits(needed)} that may be held for {self.plan.summary}"
             fix = f"pass --budget {2 * needed} (micro-credits), which also covers a retry"
-            raise errors.UnaffordableJob(said, field="budget", fix=fix)
+            raise errors.UnaffordableJob(message, field="budget", fix=fix)
 
     async def _fit_or_refuse(self, draft: Draft) -> Fitted:
         fitted = await self._client.fit(draft)
@@ -120,7 +120,7 @@ class Purchase:
 
     async def _in_order(self) -> AsyncGenerator[tuple[bytes, Bought], None]:
         count = len(self._weights)
-        starting = (asyncio.create_task(self._bought(index)) for index in range(count))
+        starting = (asyncio.create_task(self._buy_piece(index)) for index in range(count))
         running = deque(itertools.islice(starting, await self._at_once()))
         try:
             while running:
@@ -137,7 +137,7 @@ class Purchase:
                 task.cancel()
             await asyncio.gather(*running, return_exceptions=True)
 
-    async def _bought(self, index: int) -> tuple[bytes, Bought]:
+    async def _buy_piece(self, index: int) -> tuple[bytes, Bought]:
         view, result, spent_micro = await self._attempts(index)
         if not result.ok:
             log = await self._client.logs(view.job)
@@ -155,7 +155,7 @@ class Purchase:
         """Run a piece with retries, and also return the cost of failed attempts. A lone piece is not retried."""
         spent_micro, attempt, left = 0, 0, ATTEMPTS
         while True:
-            job, is_new = await self._submitted(self.draft(index, spent_micro), self._key_of(index, attempt))
+            job, is_new = await self._submit_once(self.draft(index, spent_micro), self._key_of(index, attempt))
             try:
                 result = await self._client.wait(job, final=False)
                 result.decrypt()
@@ -172,7 +172,7 @@ class Purchase:
     def _key_of(self, index: int, attempt: int) -> str:
         return hashlib.sha256(f"{index} {attempt} {self.key!a}".encode()).hexdigest() if index or attempt else self.key
 
-    async def _submitted(self, draft: Draft, key: str) -> tuple[str, bool]:
+    async def _submit_once(self, draft: Draft, key: str) -> tuple[str, bool]:
         """Submit the job unless its key already exists. Return the job id, and whether the job is new."""
         job = await self._job_of(key, draft)
         if is_new := not job:
@@ -204,5 +204,5 @@ def name_memory_need(error: errors.JobFailed, plan: Plan, given_bytes: int) -> N
 
 def in_terms_of_whole(error: errors.JobFailed, plan: Plan, piece: Piece) -> errors.JobFailed:
     """Return the error with its line numbers counted from the start of the whole input instead of the piece."""
-    said = re.sub(r"\b(line|text) (\d+)", lambda at: f"{at[1]} {int(at[2]) + piece.texts_before}", error.message)
-    return errors.JobFailed(said, field=error.field, fix=error.fix)
+    message = re.sub(r"\b(line|text) (\d+)", lambda at: f"{at[1]} {int(at[2]) + piece.texts_before}", error.message)
+    return errors.JobFailed(message, field=error.field, fix=error.fix)

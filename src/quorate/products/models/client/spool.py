@@ -23,11 +23,11 @@ class SpooledParts(Sequence[bytes]):
     def append(self, part: bytes) -> None:
         try:
             self._file.write(part)
-        except OSError as fault:
-            if fault.errno not in DISK_FULL_CODES:
+        except OSError as error:
+            if error.errno not in DISK_FULL_CODES:
                 raise
             fix = "free some disk space, or set TMPDIR to another directory"
-            raise DiskFull(f"{tempfile.gettempdir()}: {fault.strerror}", field="result", fix=fix) from None
+            raise DiskFull(f"{tempfile.gettempdir()}: {error.strerror}", field="result", fix=fix) from None
         self._places.append((self.size_bytes, len(part)))
         self.size_bytes += len(part)
 

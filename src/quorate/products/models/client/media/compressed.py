@@ -43,8 +43,8 @@ def blocks_of(file: IO[bytes], name: str, warnings: list[str]) -> Iterator[sampl
         with _opened(file, name) as container:
             frames = _reporting_gaps(_frames(container, name), container, name, warnings)
             yield from _blocks(_without_gaps(frames, container))
-    except av.FFmpegError as fault:
-        raise samples.damaged(name, str(fault.strerror).lower()) from None
+    except av.FFmpegError as error:
+        raise samples.damaged(name, str(error.strerror).lower()) from None
 
 
 def _opened(file: IO[bytes], name: str) -> InputContainer:
@@ -147,16 +147,16 @@ def _reporting_gaps(
     """Yield the frames, and warn of gaps, which may be damage or a paused recording. In FLAC, a gap is an error."""
     kind, start_s = _kind(container), _start_s(container)
     missing_s = start_s if kind in FROM_ZERO and start_s > JITTER_S else 0.0
-    first_s, due_s = 0.0, math.inf
+    first_s, expected_s = 0.0, math.inf
     for frame in frames:
         samples.require_layout(name, frame.sample_rate, frame.layout.nb_channels)
-        time_s = due_s if frame.time is None else frame.time
-        if kind == "flac" and time_s > due_s + FLAC_JITTER_S:
-            raise samples.damaged(name, f"audio is missing at {due_s:.1f} s")
-        if time_s > due_s + JITTER_S:
-            first_s = first_s if missing_s else due_s - start_s
-            missing_s += time_s - due_s
-        due_s = time_s + frame.samples / frame.sample_rate
+        time_s = expected_s if frame.time is None else frame.time
+        if kind == "flac" and time_s > expected_s + FLAC_JITTER_S:
+            raise samples.damaged(name, f"audio is missing at {expected_s:.1f} s")
+        if time_s > expected_s + JITTER_S:
+            first_s = first_s if missing_s else expected_s - start_s
+            missing_s += time_s - expected_s
+        expected_s = time_s + frame.samples / frame.sample_rate
         yield frame
     if missing_s:
         advice = "unless the recorder paused, the file is damaged: copy it again"
