@@ -64,7 +64,7 @@ async def prepare(
     needs_all: bool = False,
 ) -> None:
     """Upload the release, and wait until enough members have started it. Raises BadScript or NotServing.
-    `sent` is called with each upload's size. Set `needs_all` if the members were not drawn for the release's runtime.
+    `sent` is called with each upload's size. Set `needs_all` if the members were drawn for a different runtime.
     """
     record = members.record
     needed = len(record.seats) if needs_all else record.needed

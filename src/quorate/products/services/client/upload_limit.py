@@ -13,13 +13,12 @@ from quorate.model.services.web import REQUEST_BYTES_MAX, UPLOAD_BYTES_MAX
 from quorate.model.units import MIB
 
 MEMORY_PER_BYTE = 8
-"""What each byte of the upload limit adds to the default memory in WebAssembly, where frameworks copy a body often."""
+"""Extra default memory per byte of the upload limit, in WebAssembly. Frameworks copy a request body many times."""
 STATE_PER_BYTE = 4
-"""What each byte of an upload limit above the default adds to the default state."""
+"""Extra default state size per byte by which the upload limit exceeds its default."""
 
 
 def count_extra_bytes(upload_bytes: int) -> int:
-    """Return by how much an upload limit exceeds the default."""
     return max(0, upload_bytes - UPLOAD_BYTES_DEFAULT)
 
 
@@ -51,11 +50,8 @@ def require_upload_limit(release: Release, protocol: int = UploadReport.first_pr
 def add_default_limit(
     release: Release, protocol: int, is_running: Callable[[Release], bool], *, has_default_memory: bool = False
 ) -> Release:
-    """Return the release with the default upload limit, if it has none and can have one.
-
-    A release that `is_running` without a limit stays as it is, so that an unchanged app is no new version.
-    The memory grows with the limit, unless the owner has set it.
-    """
+    """Return the release with the default upload limit, if it has none and can have one. Memory grows to match, unless
+    the owner set it. A release that `is_running` is returned as it is, so that an unchanged app is not redeployed."""
     is_possible = protocol >= UploadReport.first_protocol and _can_take_uploads(release)
     if release.upload_bytes or not is_possible or is_running(release):
         return release

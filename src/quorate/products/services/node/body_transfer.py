@@ -1,4 +1,4 @@
-"""Moves large bodies between nodes. The receiver asks for chunks, and checks each one against its digest."""
+"""Transfers large HTTP bodies between nodes. The receiver requests chunks and verifies each one by its digest."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ AskChunks = Callable[[NodeId, tuple[Digest, ...]], Awaitable[Sequence[bytes]]]
 
 @dataclass(eq=False)
 class BodyOffer:
-    """The chunks of a body, for the nodes that it `admits`."""
+    """The chunks of a body, available to the nodes for which `admits` returns True."""
 
     chunks: HeldPieces
     admits: Callable[[NodeId], bool]
@@ -38,7 +38,7 @@ class BodyOffer:
 
 
 class BodyTransfer:
-    """Get it with `node.part`. Bodies that come in and replies that go out have separate rooms."""
+    """A node's body transfers; get it with `node.part`. Requests and replies have separate memory budgets."""
 
     def __init__(self, node: Node) -> None:
         self.incoming = BodyRoom()
@@ -51,7 +51,7 @@ class BodyTransfer:
 
     @contextmanager
     def offer(self, key: bytes, chunks: HeldPieces, admits: Callable[[NodeId], bool]) -> Iterator[BodyOffer]:
-        """Hand out these chunks under `key` during the block."""
+        """Serve these chunks under `key` for the duration of the `with` block."""
         offers = self._offers.setdefault(key, [])
         offers.append(offer := BodyOffer(chunks, admits, self._node.now()))
         try:
@@ -62,7 +62,7 @@ class BodyTransfer:
                 del self._offers[key]
 
     def offer_reply(self, gateway: NodeId, nonce: bytes, data: bytes) -> ChunkedBody | None:
-        """Keep the body of a reply until the gateway has taken it or stops asking. Return None if there is no room."""
+        """Keep a reply's body until the gateway has fetched it or gone idle. Return None if memory is short."""
         held = ExitStack()
         if not self._outgoing.take(gateway, len(data), held):
             return None
@@ -91,19 +91,18 @@ class BodyTransfer:
             offer.is_taken.set()
 
     async def ask_chunks(self, key: bytes, peer: NodeId, digests: tuple[Digest, ...]) -> Sequence[bytes]:
-        """Return what `peer` gives of these chunks of the body that it offers under `key`."""
+        """Request chunks of the body that `peer` offers under `key`, and return those that it sends."""
         ask = AskBodyChunks(key, self._node.ports.entropy.draw(DIGEST_BYTES), digests)
         given = await self._requests.ask(Outgoing(peer, ask), ask.nonce, BATCH_MS / 1000)
         return given.chunks if given else ()
 
     def release_offer(self, key: bytes, peer: NodeId) -> None:
-        """Tell `peer` that this node no longer needs the body that it offers under `key`."""
+        """Notify `peer` that this node no longer needs the body that it offers under `key`."""
         self._node.send(peer, AskBodyChunks(key, key, ()))
 
     async def fetch(self, body: ChunkedBody, sources: Callable[[], Collection[NodeId]], ask: AskChunks) -> HeldPieces:
-        """Return all chunks of a body. Each batch comes from the source that was fastest, so no slow one sets the pace.
-
-        Raise NotServing if the chunks do not come in time, or MalformedBytes if they are not a file of that size.
+        """Return all chunks of a body, requesting each batch from the fastest source so far.
+        Raises NotServing on a timeout, or MalformedBytes if the chunks do not form a file of the declared size.
         """
         now = self._node.now
         chunks = HeldPieces()
@@ -126,6 +125,6 @@ class BodyTransfer:
             else:
                 took_ms[source] = max(BATCH_MS, *took_ms.values(), 0) + 1
                 await asyncio.sleep(AGAIN_S)
-        for _ in read_file(chunks, root):  # it checks the kind and the size of each chunk
+        for _ in read_file(chunks, root):  # reading validates the kind and the size of each chunk
             pass
         return chunks

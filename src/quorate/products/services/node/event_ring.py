@@ -1,4 +1,4 @@
-"""The latest events of one service, written once as server-sent events, for any number of readers."""
+"""A ring buffer of a service's latest events, formatted once as server-sent events for any number of readers."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ _GAP = b"event: gap\ndata: some events are no longer kept; read the state again\
 
 
 class EventRing:
-    """It has every event of the messages from `first` to before `count`. A reader has no queue of its own, only a
-    number. So a slow one costs nothing, and is told when it has missed something."""
+    """Holds all events of the messages in `range(first, count)`. Each reader keeps only a position, not a queue, so a
+    slow reader costs no memory. It receives a `gap` event if it has missed events."""
 
     def __init__(self, count: int = 0, bytes_max: int = MIB) -> None:
         self.readers = 0
@@ -36,7 +36,7 @@ class EventRing:
         self._is_closed = False
 
     def add(self, event: StreamEvent) -> None:
-        """Events must come in the order of their messages."""
+        """Append an event. Events must be added in the order of their messages."""
         lines = b"".join(b"data: %s\n" % line for line in event.data.splitlines() or [b""])
         text = b"id: %d\n%s\n" % (event.number, lines)
         self._streams.setdefault(event.stream, deque()).append((event.number, text))
@@ -48,13 +48,13 @@ class EventRing:
         self._wake(event.stream, event.number - 1)
 
     def skip_to(self, count: int) -> None:
-        """Nobody has the events before this message any more."""
+        """Record that the events before message `count` are no longer available."""
         self.first, self.count = count, max(self.count, count)
         for stream in self._waiting:
             self._wake(stream)
 
     def close(self) -> None:
-        """Ends all streams. Browsers then connect again."""
+        """End all streams, which makes browsers reconnect."""
         self._is_closed = True
         for stream in self._waiting:
             self._wake(stream)
@@ -97,8 +97,8 @@ class EventRing:
         return after, bytes(texts)
 
     async def _news(self, stream: str) -> tuple[int, bool]:
-        """Waits for an event, and returns the last message that had none for this stream. So the reader of a quiet
-        stream is not told of a gap when busy streams have filled the ring. Also says whether it waited in vain."""
+        """Wait for an event. Return the last message without an event for this stream, and whether the wait timed out.
+        The reader skips to that message, so it sees no false gap when busier streams have filled the ring."""
         woken: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         waiting = self._waiting.setdefault(stream, set())
         waiting.add(woken)

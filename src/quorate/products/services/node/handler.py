@@ -1,5 +1,4 @@
-"""The handler for the owners of services, which every node has. It saves nothing, and never has the key of a
-service."""
+"""Handles the API requests of service owners, on every node. It stores nothing, and never has a service's key."""
 
 from __future__ import annotations
 
@@ -29,15 +28,13 @@ from quorate.products.services.node.traffic_export import TrafficExporter
 
 
 class ServiceHandler:
-    """Belongs to one node."""
-
     def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node, self._ledger_client = node, ledger
         self._records, self._calls = node.part(ServiceRecords), node.part(MemberCalls)
         self.exporter = node.part(TrafficExporter)
 
     async def post(self, order: MoneyOrder) -> ServiceListing:
-        """Raises the ledger's refusal."""
+        """Post a transaction that opens or changes a service. Raises an error if the ledger rejects it."""
         tx = read_transaction(order.transaction)
         if not isinstance(wish := tx.value, OpenService | ChangeService):
             raise errors.InvalidField(
@@ -49,7 +46,7 @@ class ServiceHandler:
             said = "this network's protocol is too old to restrict a service to named gateways"
             raise errors.InvalidField(said, field="gateway", fix="run quorate network upgrade, or omit --gateway")
         self._ledger_client.verify(order)
-        before = await self._ledger_client.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        before = await self._ledger_client.holdings(tx.signer)  # fail before posting if the ledger is down
         if (answer := await self._ledger_client.post(order)) is None:
             said, fix = (
                 "the ledger did not respond, but may still accept the order",
@@ -58,7 +55,7 @@ class ServiceHandler:
             raise errors.NoNetwork(said, field="ledger", fix=fix)
         if answer.status != Status.OK:
             raise self._refusal(answer, wish, before)
-        await self._ledger_client.holdings(tx.signer, tx.id)  # a validator that answers may be a block behind
+        await self._ledger_client.holdings(tx.signer, tx.id)  # wait for a validator that is a block behind
         service = wish.service if isinstance(wish, ChangeService) else service_id(tx.signer, tx.id)
         return ServiceListing(await self._records.ask(service=service))
 
@@ -105,7 +102,7 @@ class ServiceHandler:
         return ServiceListing(await self._records.ask(account=account))
 
     async def proof(self, name: str) -> RecordProof:
-        """The proof follows the record when the ledger has signed its block."""
+        """Return the proof of a service's record, retrying until the ledger has signed the record's block."""
         for _ in range(TRIES):
             if not (found := await self._records.ask(name=name) if is_service_name(name) else ()):
                 raise _unknown()
@@ -127,7 +124,7 @@ class ServiceHandler:
         return await self._calls.call(call)
 
     async def _require_member(self, caller: Caller, service: Digest, member: NodeId) -> None:
-        """Nobody reaches other nodes through this handler, or the members of another tenant's service."""
+        """Raise UnknownContract unless `member` hosts a service of the caller, so that no other node is reachable."""
 
         def fits(record: ServiceRecord | None) -> bool:
             return record is not None and caller.sees(record.owner) and member in record.members

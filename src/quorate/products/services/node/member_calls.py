@@ -1,4 +1,4 @@
-"""Brings sealed calls to the members of services, for the owner at the API and for other members."""
+"""Delivers encrypted calls to the members of services, on behalf of the owner or of other members."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ CALL_S = 10.0
 
 
 class MemberCalls:
-    """Get it with `node.part`."""
+    """A node's pending calls to members. Get it with `node.part`."""
 
     def __init__(self, node: Node) -> None:
         self._requests = PeerRequests[SealedReply](node, ASK_AGAIN_S)
         self._requests.listen(SealedReply, lambda reply: reply.nonce)
 
     async def call(self, call: SealedCall, seconds: float = CALL_S) -> SealedReply:
-        """Repeats the call until the member answers. Raises NoNetwork."""
+        """Resend the call until the member responds. Raises NoNetwork after `seconds`."""
         if reply := await self._requests.ask(Outgoing(call.member, call), call.nonce, seconds):
             return reply
         raise NoNetwork(

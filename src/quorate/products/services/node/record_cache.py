@@ -1,4 +1,4 @@
-"""A node's cache of service records. It believes proven events, and the ledger's answers to its own questions."""
+"""A node's cache of service records. It trusts only proven ledger events and responses to its own requests."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ASK_AGAIN_S, TRIES = 0.5, 10
 
 
 class ServiceRecords:
-    """Get it with `node.part`. The `listeners` get every record that arrives, also an old one again."""
+    """The cache; get it with `node.part`. `listeners` are called for every record that arrives, even a duplicate."""
 
     def __init__(self, node: Node) -> None:
         self.listeners: list[Callable[[ServiceRecord, Turn], None]] = []
@@ -41,11 +41,11 @@ class ServiceRecords:
         node.read(ServiceNews, self._on_news)
 
     def known(self, service: Digest) -> ServiceRecord | None:
-        """The newest record that has come here, unless the ledger has forgotten the service since."""
+        """Return the newest cached record, unless the ledger has since reported the service as unknown."""
         return None if service in self._denied else self._known.get(service)
 
     def proof_of(self, record: ServiceRecord) -> RecordProof | None:
-        """The ledger's proof of this record or of a newer one, if it has come here."""
+        """Return the cached proof of this record or of a newer one, if there is one."""
         revision, proof = self._proofs.get(record.service, (0, None))
         return proof if revision >= record.revision else None
 
@@ -55,7 +55,7 @@ class ServiceRecords:
     async def ask(
         self, *, service: Digest | None = None, name: str = "", account: NodeId | None = None
     ) -> tuple[ServiceRecord, ...]:
-        """Raises NoNetwork if the ledger does not answer."""
+        """Query the ledger for records by id, name or owner. Raises NoNetwork if it does not respond."""
         node = self._node
         ask = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
         chain = node.ports.chain
@@ -64,7 +64,7 @@ class ServiceRecords:
         raise ledger_silent()
 
     def refresh(self, service: Digest, source: bytes = b"") -> None:
-        """Asks without waiting. Each `source` causes at most one question at a time, whatever services it names."""
+        """Refresh a record in the background. Each `source` can cause only one request at a time, for any service."""
         if (source := source or service) not in self._refreshing:
             self._refreshing.add(source)
             self._node.spawn_contained(source, self._refresh(service, source))
@@ -84,12 +84,12 @@ class ServiceRecords:
         if not self._node.ports.chain.speaks(message.sender):
             return
         news = decode(message.body, ServiceNews)
-        if self._requests.answered(message.sender, news.nonce, news):  # whoever asked goes on only after this reader
+        if self._requests.answered(message.sender, news.nonce, news):  # the waiting task resumes after we return
             for record in news.records:
                 self._learn(record, turn)
 
     def _proven(self, message: Message, turn: Turn) -> None:
-        # Most events are of jobs. Their proofs need no second check here.
+        # Most events concern jobs. Skip those without verifying their proofs again.
         proven = self._node.transactions.proven(message) if _EVENT in message.body else None
         if proven and type_tag_in(proven.event) == type_tag(ServiceChanged):
             record, node = decode(proven.event, ServiceChanged).record, self._node

@@ -1,4 +1,4 @@
-"""Adds the traffic of the owner's services to the metrics of the owner's node. Each scrape asks the members."""
+"""Adds the traffic of the owner's services to the metrics of the owner's node. Each scrape queries the members."""
 
 from __future__ import annotations
 
@@ -47,11 +47,9 @@ SERVICE_METRICS = {
 
 
 class _ExportedService:
-    """Turns the minutes that members report into counters that never decrease.
-
-    `_reported` has the last report of each run of a member, so it stays when the member is silent or restarts.
-    `_closed` is the sum of the minutes before `_first_minute`, which no member reports any more.
-    """
+    """Turns the members' per-minute reports into counters that never decrease. `_reported` keeps the latest reports,
+    even if a member stops responding. `_closed` sums the minutes before `_first_minute`, which are no longer
+    reported."""
 
     def __init__(self, grant: TrafficGrant, first_minute: int) -> None:
         self.grant = grant
@@ -101,7 +99,7 @@ def _keep_highest(old: TrafficMinute, new: TrafficMinute) -> TrafficMinute:
 
 
 class TrafficExporter:
-    """The services whose owner has asked for the export. Get it with `node.part`."""
+    """Exports the metrics of the services whose owner has enabled that. Get it with `node.part`."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -127,7 +125,7 @@ class TrafficExporter:
             self._services.setdefault(export.service, new).grant = export.grant
 
     async def collect(self, sees: Callable[[bytes], bool]) -> str:
-        """Return the text for Prometheus about the services whose owner the caller `sees`."""
+        """Return the Prometheus text for the services whose owner is visible to the caller according to `sees`."""
         await asyncio.gather(*(self._refresh(service, one, sees) for service, one in self._services.items()))
         lines: dict[str, list[str]] = {name: [] for name in SERVICE_METRICS}
         for one in self._services.values():

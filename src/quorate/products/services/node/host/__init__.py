@@ -1,1 +1,1 @@
-"""A provider as a member of services. It is no `Role` of its own: `Provider` has one `ServiceHost`."""
+"""The provider's side of hosting services. This is not a separate `Role`: each `Provider` has one `ServiceHost`."""

@@ -1,5 +1,4 @@
-"""The bills of a member's services: it says that it is there, proposes, checks, signs and posts.
-`products/services/rules/billing.py` says when, and what is fair."""
+"""Bills a member's services: sends heartbeats, and proposes, checks, signs and posts bills (see `rules/billing.py`)."""
 
 from __future__ import annotations
 
@@ -26,7 +25,7 @@ from quorate.products.services.rules.billing import LOOK_MS, TALLY_MS, BillWatch
 
 @dataclass
 class _BillHandler:
-    """It outlives a service that has ended, for the last bill. `bill` is this member's own proposal."""
+    """One service's billing state, kept after its end for the final bill. `bill` is this member's own proposal."""
 
     watch: BillWatch
     head: ServiceHead
@@ -39,7 +38,8 @@ class _BillHandler:
 
 
 class ServiceBills(Asker):
-    """Nothing here is saved. A seat may sign several bills with one number, because the ledger pays only one."""
+    """Bills all hosted services. Nothing is saved: signing a bill number twice is safe, as the ledger pays only
+    once."""
 
     def __init__(
         self, node: Node, key: SlotKey, services: Mapping[Digest, HostedService], load: Callable[[HostedService], int]
@@ -100,14 +100,14 @@ class ServiceBills(Asker):
             self._send_to_seats(record, tally, turn)
         watch.tick(now, handler.head.fuel)
         if record.seat_of(own) and watch.is_own_turn(now) and not handler.is_posting:
-            # The head of the last look is one that the other seats have reached too.
+            # Bill up to the head of the previous check, which the other voting replicas have reached by now.
             handler.bill = watch.proposal(head, min(stored_bytes, handler.stored_bytes) or handler.stored_bytes, now)
             handler.signatures = {own: self._key.sign(handler.bill)}
             self._send_to_seats(record, BillSigned(handler.bill, handler.signatures[own], is_answer=False), turn)
             self._post(handler, handler.bill, turn)
 
     def _measure(self, handler: _BillHandler) -> HostedService | None:
-        """Members store the state and the history, which counts the files of every release."""
+        """Update the head and the stored size: the state plus the history, which includes every release's files."""
         hosted = None if handler.ended_ms else self._services.get(handler.watch.record.service)
         if hosted is not None:
             handler.head, handler.stored_bytes = hosted.head, hosted.head.state_bytes + hosted.head.history_bytes
@@ -154,5 +154,5 @@ class ServiceBills(Asker):
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if handler := self._handlers.get(Digest(key)):
             handler.is_posting = False
-            if answer.status != "ok":  # the event of another bill may have been lost
+            if answer.status != "ok":  # we may have missed the ledger event of another bill
                 self._node.part(ServiceRecords).refresh(Digest(key))

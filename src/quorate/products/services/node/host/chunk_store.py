@@ -1,7 +1,7 @@
-"""The pieces of one service at a member.
+"""A member's store for the content-addressed chunks ("pieces") of one service.
 
-New pieces of the state stay in memory, because most are soon replaced. The history is on disk, so a restarted member
-makes them again from its last snapshot. A native call cannot be repeated, so its pieces are stored with its block.
+New chunks of the state stay in memory, because most are soon replaced. The history is on disk, so a restarted member
+recomputes them from its last snapshot. A native call cannot be repeated, so its chunks are stored with its block.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from quorate.products.services.node.host.rows import PIECE, PIECE_NAME, ServiceR
 
 
 class ChunkStore:
-    """`loose_bytes` were put into memory since the last snapshot, `stored_bytes` on disk since the last sweep."""
+    """A chunk store. `loose_bytes` were added to memory since the last snapshot, `stored_bytes` to disk since a
+    sweep."""
 
     def __init__(self, rows: ServiceRows) -> None:
         self.loose_bytes = self.stored_bytes = 0
@@ -38,7 +39,7 @@ class ChunkStore:
         return digest
 
     def put_drafted(self, piece: bytes) -> Digest:
-        """Put a piece into memory that only the present draft needs so far."""
+        """Keep a chunk in memory that so far only the current draft needs."""
         if (digest := blob_digest(piece)) not in self._loose:
             self._loose[digest] = piece
             self.loose_bytes += len(piece)
@@ -46,13 +47,13 @@ class ChunkStore:
         return digest
 
     def drop_drafted(self) -> None:
-        """Drop the pieces of earlier drafts that no block has taken to disk."""
+        """Drop the chunks of earlier drafts that were not saved with a block."""
         for digest in self._drafted:
             self._loose.pop(digest, None)
         self._drafted.clear()
 
     def store(self, piece: bytes) -> Digest:
-        """Puts a piece on disk."""
+        """Write a chunk to disk."""
         name = self._name(digest := blob_digest(piece))
         self._rows.put(PIECE, name, piece)
         self._rows.put(PIECE_NAME, name, b"")
@@ -60,22 +61,22 @@ class ChunkStore:
         return digest
 
     def persist(self, roots: Sequence[Branch], *, is_whole: bool) -> None:
-        """Moves what lies under `roots` from memory to disk. `is_whole` is as for `snapshot`."""
+        """Move the chunks under `roots` from memory to disk. See `snapshot` for `is_whole`."""
         loose = self._loose
         for digest in list(walk_chunks(self, roots, self.has if is_whole else loose.__contains__)):
             if digest in loose:
                 self.store(loose.pop(digest))
 
     def snapshot(self, roots: Sequence[Branch], recent: Iterable[Branch], *, is_whole: bool) -> None:
-        """Stores what lies under `roots`, and keeps in memory only what `recent` ones need. Pieces that came from
-        outside may lie on disk above pieces in memory: only a `whole` snapshot looks there."""
+        """Save the chunks under `roots`, and keep in memory only those under `recent`. With `is_whole`, also descend
+        into chunks on disk: those received from other nodes may refer to chunks that are only in memory."""
         self.persist(roots, is_whole=is_whole)
         loose = self._loose
         self._loose = {one: loose[one] for one in walk_chunks(self, recent, loose.__contains__) if one in loose}
         self.loose_bytes = 0
 
     def sweep(self, roots: Iterable[Branch], spared: Iterable[Digest]) -> None:
-        """Removes all other pieces from the disk."""
+        """Delete from disk all chunks that are neither under `roots` nor in `spared`."""
         needed = {self._name(digest) for digests in (walk_chunks(self, roots, self.has), spared) for digest in digests}
         for name in self._rows.saved_names(PIECE_NAME):
             if name not in needed:
@@ -84,12 +85,12 @@ class ChunkStore:
         self.stored_bytes = 0
 
     def _name(self, digest: Digest) -> bytes:
-        """The digest itself would confirm a guess of the content."""
+        """Return a keyed hash as the row name, since the plain digest could confirm a guess of the content."""
         return self._rows.key.keyed("piece name", digest)
 
 
 class DraftChunks:
-    """The `Pieces` of one run of a draft, which has made `made_bytes` so far. They replace those of the run before."""
+    """The chunk store for one run of a draft. It discards the previous run's chunks, and counts `made_bytes`."""
 
     def __init__(self, chunks: ChunkStore) -> None:
         chunks.drop_drafted()

@@ -1,7 +1,7 @@
-"""Drafts at one member of a native service: the leader sends them, each member runs them and signs its result, and the
-leader makes a block of what a quorum has reached. `products/services/rules/draft_rules.py` has the rules.
+"""One member's handling of drafts in a native service, by the rules in `products/services/rules/draft_rules.py`.
 
-Nothing here is saved. A draft promises nothing, so it may be lost, or replaced by another one.
+The leader proposes messages as a *draft*, each member runs them and signs its result, and the leader builds a block
+from the results that a quorum agrees on. A draft is not binding and may be lost or replaced, so nothing is saved.
 """
 
 from __future__ import annotations
@@ -29,17 +29,16 @@ from quorate.products.services.rules.failure_detector import BEAT_MS, UNANSWERED
 
 AGAIN_MS = 2 * BEAT_MS
 URGENT_MS = 1_000
-"""If a draft is not decided after this time, a member gives up its run of an earlier one for it."""
+"""If a draft is still undecided after this time, a member aborts its run of an earlier draft in its favour."""
 YIELD_MS = 2 * UNANSWERED_MS
-"""So long a member refuses an undo against the quorum that it has seen. By then a dishonest leader is replaced."""
+"""How long a member rejects an undo that contradicts a quorum it has seen. By then a dishonest leader is replaced."""
 DRAFTS_MAX = 3
-"""So many drafts for one place count as progress. An honest leader sends another one only after a restart."""
+"""How many drafts for one position count as progress. An honest leader sends another only after a restart."""
 
 
 @dataclass
 class _Draft:
-    """The draft `said` is the `attempt`-th for its place. `statement` describes it. This member has waited for the
-    results of others since `ran_ms`."""
+    """The `attempt`-th draft for its position. `statement` describes it; `ran_ms` is when this member's run ended."""
 
     said: SlotDrafted
     statement: DraftResult
@@ -54,7 +53,7 @@ class _Draft:
 
 
 class SlotDrafts:
-    """`size` is the most messages of this member's next draft."""
+    """Tracks the current draft and the members' results. `size` limits the messages in this member's next draft."""
 
     def __init__(self, place: MemberContext, replica: ServiceReplica) -> None:
         self._place = place
@@ -66,7 +65,7 @@ class SlotDrafts:
         self._judged: tuple[SlotOpened, DraftResult, draft_rules.Judgement, int] | None = None
 
     def enter(self) -> None:
-        """Forget the drafts of the term that has ended."""
+        """Start a new term by discarding the drafts of the previous one."""
         self._draft = self._judged = None
         self._results = {}
 
@@ -76,7 +75,7 @@ class SlotDrafts:
         return draft.said.slot if draft is not None and draft.said.slot.before == head else None
 
     def take(self, said: SlotDrafted) -> None:
-        """Make this draft of the leader the present one."""
+        """Make this draft from the leader the current one."""
         known, slot = self._draft, said.slot
         if known is None or known.said.slot != slot:
             attempt = known.attempt + 1 if known is not None and known.said.slot.before == slot.before else 1
@@ -85,7 +84,7 @@ class SlotDrafts:
             self._draft = _Draft(said, statement, attempt, is_late, taken_ms=self._now(), said_ms=self._now())
 
     def is_vouched_for(self, said: SlotDrafted) -> bool:
-        """Return whether an honest member has run this draft, so that it comes from the leader."""
+        """Return whether enough members have run this draft to prove that it comes from the leader."""
         return len(self._find_results(draft_rules.describe_draft(said.term, said.slot))) > self._place.record.liars_max
 
     def propose(self, said: SlotDrafted, turn: Turn) -> None:
@@ -95,12 +94,12 @@ class SlotDrafts:
         self._place.send(self._place.other_seats, said, turn)
 
     def admit(self) -> None:
-        """Note that the present draft may follow the head of this member."""
+        """Record that the current draft is valid and may follow this member's head."""
         assert self._draft is not None
         self._draft.is_admitted = True
 
     def has_admitted(self, slot: MessageSlot) -> bool:
-        """Return whether `slot` is the beginning of an admitted draft, so its warrants need no second check."""
+        """Return whether `slot` is a prefix of an admitted draft, whose messages are already authenticated."""
         draft = self._draft
         if draft is None or not draft.is_admitted:
             return False
@@ -108,8 +107,7 @@ class SlotDrafts:
         return slot == replace(draft.said.slot, messages=start, decision=slot.decision)
 
     def draft_ran(self, sender: NodeId, ran: DraftRan, turn: Turn) -> None:
-        """Keep a member's last result. The connection proves its sender, so only the leader, which passes the result
-        on, checks its signature."""
+        """Store a member's latest result. Only the leader, which forwards it, has to verify the signature."""
         place, signed, known = self._place, ran.signed, self._results.get(sender)
         seat, result = place.record.seat_of(sender), signed.result
         if seat is None or signed.by.member != sender or result.term != place.record.term:
@@ -120,11 +118,11 @@ class SlotDrafts:
             self._results[sender] = ran, self._now()
 
     def run(self, turn: Turn) -> None:
-        """Run the present draft, which is admitted and follows the replica's head, and send the result."""
+        """Run the current draft, which must be admitted and follow the replica's head, and send the result."""
         place, replica, draft = self._place, self._replica, self._draft
         assert draft is not None
         own, results = replica.ends.own, self._find_results(draft.statement)
-        # A draft that is late here was in time for an honest member, if more members have run it than can lie.
+        # Run a late draft anyway if so many members have run it that an honest one must have received it in time.
         if draft.ran_ms is None and (not draft.is_late or len(results) > place.record.liars_max):
             if own is None or own.draft is not draft.said.slot:
                 replica.begin_draft(draft.said.slot, is_urgent=self._now() - draft.taken_ms >= URGENT_MS)
@@ -138,7 +136,7 @@ class SlotDrafts:
             replica.moved_ms = self._now()
 
     def _is_patient(self, draft: _Draft) -> bool:
-        """Return whether the missing results may still be due to calls that have not reached their limit."""
+        """Return whether results may be missing only because calls are still running within their time limit."""
         if draft.ran_ms is None:
             return self._replica.is_running_draft
         results = (ran.signed.result for ran, _ in self._results.values())
@@ -158,7 +156,7 @@ class SlotDrafts:
         ]
 
     def decide(self) -> tuple[MessageSlot, tuple[SignedDraftResult, ...]] | None:
-        """Return the leader's block for the present draft and the results that bear it out, or None to wait."""
+        """Return the leader's block for the current draft with the results that support it, or None to keep waiting."""
         draft = self._draft
         assert draft is not None
         if draft.block is not None:
@@ -185,7 +183,7 @@ class SlotDrafts:
         if self._judged is None or self._judged[0] is not opened:
             statement = draft_rules.describe_draft(record.term, slot)
             judgement = draft_rules.judge_block(record, slot, statement, filter(self._is_genuine, opened.results))
-            # If this member has had a quorum of results for a while, its wait for the last one began then.
+            # The wait for the last result is measured from the time at which a quorum of results had arrived.
             arrivals = sorted(
                 ms for ran, ms in self._results.values() if draft_rules.covers(ran.signed.result, statement)
             )
@@ -194,8 +192,8 @@ class SlotDrafts:
         _, statement, judgement, until_ms = self._judged
         if judgement != "unproven":
             return judgement == "proven"
-        # A member may have hidden its result from an honest leader. The term can then end only if another vow shows
-        # the leader's block. A member that has vowed signs no result for it.
+        # A member may have hidden its result from an honest leader. The term can then end only if another view-change
+        # vote includes the leader's block. Accepting it is safe: a member that has voted signs no result.
         if has_vowed and self._now() >= until_ms + YIELD_MS:
             return True
         results = [ran.signed.result for ran in self._find_results(statement, until_ms)]
@@ -203,14 +201,14 @@ class SlotDrafts:
         return self._now() >= until_ms and (seen is None or len(seen.ends) < len(slot.messages))
 
     def _is_genuine(self, signed: SignedDraftResult) -> bool:
-        """Return whether a result in a block is its member's. One that the member has sent itself needs no check."""
+        """Return whether a result in a block is authentic. A result that its member sent us directly needs no check."""
         known = self._results.get(signed.by.member)
         if known is not None and known[0].signed == signed:
             return True
         return has_signed(self._place.record.seat_of(signed.by.member), signed.result, signed.by.signature)
 
     def repeat(self, turn: Turn) -> None:
-        """Send the present draft, and this member's result for it, again from time to time."""
+        """Periodically resend the current draft and this member's result for it."""
         place, draft = self._place, self._draft
         assert draft is not None
         if self._now() - draft.said_ms < AGAIN_MS:
@@ -219,6 +217,6 @@ class SlotDrafts:
         if draft.ran_ms is not None:
             place.send(place.other_seats, self._results[place.own][0], turn)
         have = {ran.signed.by.member for ran in self._find_results(draft.statement)}
-        # Other members pass it on once it is vouched for, or a leader could cause a split by leaving one out.
+        # Other members forward a draft once it is proven to be the leader's, so the leader cannot exclude a member.
         if place.leads or len(have) > place.record.liars_max:
             place.send([member for member in place.other_seats if member not in have], draft.said, turn)

@@ -1,4 +1,5 @@
-"""Tells gateways the events of the streams that they have named. Who does not know a name learns nothing of it."""
+"""Sends stream events to the gateways that subscribe by name. Without a stream's name, a gateway learns nothing of
+it."""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ class _Lease(NamedTuple):
 
 
 class MemberStreams:
-    """It has all events of the messages from `first` to before `count`, in memory only."""
+    """Holds all events of the messages in `range(_first, _count)`, in memory only, and the gateways' subscriptions."""
 
     def __init__(self) -> None:
         self._first = self._count = self._bytes = 0
@@ -65,7 +66,8 @@ class MemberStreams:
                 turn.send(gateway, shown, after_save=False)
 
     def _reach(self, count: int) -> None:
-        """A member that has taken the agreed state has not seen the events before it, and must not deny them."""
+        """Reset if the member has skipped to `count` by a state transfer, so that it reports the missed events as a
+        gap."""
         if count != self._count:
             self._first = count
             self._count = count

@@ -1,4 +1,4 @@
-"""The agreed entries of one service at a member, and which message has which number."""
+"""A member's stored history of one service: the agreed entries, and an index from message ids to numbers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _OUTLINE = b"history"
 
 
 class HistoryGap(msgspec.Struct, frozen=True):
-    """Messages from `start` to before `end` are missing. They lead to `head`, and are no newer than `time_ms`."""
+    """The missing messages in `range(start, end)`. They lead to `head`, and are no newer than `time_ms`."""
 
     start: int
     end: int
@@ -30,7 +30,7 @@ class _Outline(msgspec.Struct, frozen=True):
 
 
 class ServiceHistory:
-    """`releases` are all that an entry needs for a replay. `gaps` are in the order of their numbers."""
+    """The stored history. `releases` lists every release that a replay needs. `gaps` is sorted by message number."""
 
     def __init__(self, rows: ServiceRows) -> None:
         self._rows = rows
@@ -40,7 +40,7 @@ class ServiceHistory:
         self._last: SlotEntry | None = None
 
     def knows_last_day(self, head: ServiceHead) -> bool:
-        """Only then can this member tell whether a message comes for the second time."""
+        """Return whether the last day's history is complete, which is needed to detect duplicate messages."""
         return not self.gaps or self.gaps[-1].time_ms < head.time_ms - DAY_MS
 
     def add(self, entry: SlotEntry, releases: tuple[Digest, ...] = ()) -> None:
@@ -58,11 +58,11 @@ class ServiceHistory:
             self.set_gaps(self.gaps)
 
     def letter_rows(self, entry: SlotEntry) -> list[bytes]:
-        """The names of the rows that stand for its letters until they have arrived."""
+        """Return the row names that track the entry's letters (messages to other services) until they are delivered."""
         return [_name(one.answered.number) + bytes([at]) for one in entry.outcomes for at in range(len(one.letters))]
 
     def letter_of(self, row: bytes) -> tuple[ServiceLetter, int] | None:
-        """A letter, and when it was written."""
+        """Return the letter for a row name from `letter_rows`, and the time at which it was written."""
         entry = self.entry_of(number := int.from_bytes(row[:-1], "big"))
         if entry is None:
             return None
@@ -80,7 +80,7 @@ class ServiceHistory:
         return self.entry_from(int.from_bytes(first, "big")) if first else None
 
     def entry_from(self, number: int) -> SlotEntry | None:
-        """The entry whose first message has this number."""
+        """Return the entry whose first message has this number."""
         if self._last is None or self._last.slot.number != number:
             body = self._rows.load(ENTRY, _name(number))
             if body is None:
@@ -89,7 +89,7 @@ class ServiceHistory:
         return self._last
 
     def entry_of(self, number: int) -> SlotEntry | None:
-        """The entry that has the message with this number."""
+        """Return the entry that contains the message with this number."""
         firsts = range(number, max(-1, number - SLOT_MESSAGES_MAX), -1) if number <= AMOUNT_MAX else ()
         entry = next(filter(None, map(self.entry_from, firsts)), None)
         return entry if entry and number < entry.head.count else None

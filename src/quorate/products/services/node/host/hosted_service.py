@@ -1,4 +1,4 @@
-"""One hosted service. Every peer message and every clock ends in `make_progress`, which does all that can be done."""
+"""One service at a member. Every peer message and timer leads to `make_progress`, which does all pending work."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ from quorate.products.services.rules.slot_execution import ServiceProgram
 from quorate.products.services.runtime.runner_interface import AppRunner
 
 BUSY_MS, IDLE_MS = 100, SNAPSHOT_MS
-"""How often the clocks are looked at."""
+"""The polling interval for timeouts, while the service is busy and while it is idle."""
 ASLEEP_MS = 600_000
-"""After so long without a request, the workers of a service end. A native app ends its own, and keeps its packages."""
+"""Idle time after which a service's workers are stopped. A native app stops its own workers, and keeps its packages."""
 HOLD_AGAIN_MS = 60_000
-"""How often a member makes sure that it holds the packages of a native release, which a later member may need."""
+"""How often a member checks that it still stores the packages of a native release, which a new member may need."""
 
 MakeRunner: TypeAlias = Callable[[Callable[[], ServiceRecord]], AppRunner]
-"""Makes the runner of a service, given the function that returns its present record."""
+"""Creates the runner of a service from a function that returns the service's current record."""
 
 
 class HostContext(NamedTuple):
-    """What the services of a member share. The `listeners` get each entry that is committed. A member that takes the
-    agreed state leaves entries out, and one that was restarted repeats some."""
+    """The objects that all services of a member share. `listeners` are called for each committed entry, but entries are
+    skipped after a state transfer, and may be repeated after a restart."""
 
     node: Node
     slot_key: SlotKey
@@ -47,7 +47,7 @@ class HostContext(NamedTuple):
 
 
 class HostedService:
-    """Whoever uses `program` sets `used_ms`."""
+    """Connects the components that host one service. Code that uses `program` must update `used_ms`."""
 
     def __init__(self, context: HostContext, record: ServiceRecord, key: ServiceKey) -> None:
         node = self._node = context.node
@@ -73,7 +73,7 @@ class HostedService:
 
     @property
     def head(self) -> ServiceHead:
-        """The last head that is agreed and here."""
+        """The latest agreed head that this member has reached."""
         return self.replica.head
 
     @property
@@ -100,7 +100,7 @@ class HostedService:
         self.make_progress(turn)
 
     def make_progress(self, turn: Turn) -> None:
-        """A fault in a slot must not keep this member from ending the term, or its caller from saving the next."""
+        """Do all pending work. Errors are contained, so that a bad slot cannot block a view change or the caller."""
         if not self._is_closed:
             self._wake_in(BUSY_MS)
             self._node.attempt(self.record.service, self._move_slots, turn)
@@ -145,9 +145,9 @@ class HostedService:
             self._node.spawn_contained(self.record.service, self.program.runner.close())
 
     async def _hold_packages(self, release: Release) -> None:
-        """Have the runner hold the packages, also after a restart without any request. This starts no app."""
+        """Make the runner keep the release's packages, even if no request follows a restart. No app is started."""
         try:
-            with suppress(QuorateError):  # the next request reports it
+            with suppress(QuorateError):  # the next request reports the error
                 if not self._is_closed:
                     await self.program.runner.trial(release, self.program.pieces)
         finally:
