@@ -24,18 +24,18 @@ def served_folders(path: str, source: bytes, note: Callable[[str], None]) -> Ite
         known = {"__file__": _TOP + path, "app.root_path": here, "os.getcwd()": _TOP, "Path.cwd()": _TOP}
         values |= {name: ast.Constant(text) for name, text in known.items()}
         for how, node in (use for one in nodes for use in _uses(one)):
-            said = printable(f"{path} publicly serves {(written := ast.unparse(node))[:80]}")
+            intro = printable(f"{path} publicly serves {(written := ast.unparse(node))[:80]}")
             base = here if how in ("static_folder", "send_from_directory") else _TOP
             try:
                 folder = posixpath.normpath(posixpath.join(base, _eval_path(node, values))) + "/"
             except (LookupError, RecursionError):
                 if not written.endswith(("None", *_SETTINGS)):
-                    note(f"{said}, which is computed at run time, so it was not checked for source code and secrets")
+                    note(f"{intro}, which is computed at run time, so it was not checked for source code and secrets")
                 continue
             if folder.startswith(_TOP):
                 yield folder.removeprefix(_TOP)
             elif how != "STATIC_ROOT" and not folder.startswith(("/state/", "/app/", "/tmp/")):
-                note(f"{said}, which is outside the app's directory and is not uploaded; move it inside")
+                note(f"{intro}, which is outside the app's directory and is not uploaded; move it inside")
 
 
 def _uses(node: ast.AST) -> list[tuple[str, ast.expr]]:

@@ -79,21 +79,21 @@ class BodyTransfer:
                 await set_within(offer.is_taken, left_ms)
 
     def _give_chunks(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskBodyChunks)
-        offer = next((one for one in self._offers.get(ask.key, ()) if one.admits(message.sender)), None)
+        request = decode(message.body, AskBodyChunks)
+        offer = next((one for one in self._offers.get(request.key, ()) if one.admits(message.sender)), None)
         if offer is None:
             return
         offer.asked_ms = self._node.now()
-        if ask.digests:
-            chunks = tuple(filter(None, map(offer.chunks.get, ask.digests)))
-            turn.send(message.sender, BodyChunksGiven(ask.nonce, chunks), after_save=False)
+        if request.digests:
+            chunks = tuple(filter(None, map(offer.chunks.get, request.digests)))
+            turn.send(message.sender, BodyChunksGiven(request.nonce, chunks), after_save=False)
         else:
             offer.is_taken.set()
 
     async def ask_chunks(self, key: bytes, peer: NodeId, digests: tuple[Digest, ...]) -> Sequence[bytes]:
         """Request chunks of the body that `peer` offers under `key`, and return those that it sends."""
-        ask = AskBodyChunks(key, self._node.ports.entropy.draw(DIGEST_BYTES), digests)
-        given = await self._requests.ask(Outgoing(peer, ask), ask.nonce, BATCH_MS / 1000)
+        request = AskBodyChunks(key, self._node.ports.entropy.draw(DIGEST_BYTES), digests)
+        given = await self._requests.ask(Outgoing(peer, request), request.nonce, BATCH_MS / 1000)
         return given.chunks if given else ()
 
     def release_offer(self, key: bytes, peer: NodeId) -> None:
@@ -108,19 +108,19 @@ class BodyTransfer:
         chunks = HeldPieces()
         root = build_body_branch(body)
         took_ms = dict[NodeId, int]()
-        moved_ms = now()
+        progress_ms = now()
         until_ms = now() + compute_lifetime_ms(body)
         while wanted := dict.fromkeys(islice(find_missing_chunks(chunks, [root]), BODY_CHUNKS_MAX)):
             began_ms = now()
             source = min(sources(), key=lambda one: took_ms.get(one, -1), default=None)
-            if source is None or began_ms > min(until_ms, moved_ms + STALLED_MS):
+            if source is None or began_ms > min(until_ms, progress_ms + STALLED_MS):
                 raise NotServing("the chunks of a large body did not arrive in time", field="body")
             with suppress(NoNetwork, NotServing, PeerError):
                 for chunk in await ask(source, tuple(wanted)):
                     if chunk and blob_digest(chunk) in wanted:
                         chunks.put(chunk)
             if all(map(chunks.has, wanted)):
-                moved_ms = now()
+                progress_ms = now()
                 took_ms[source] = now() - began_ms
             else:
                 took_ms[source] = max(BATCH_MS, *took_ms.values(), 0) + 1

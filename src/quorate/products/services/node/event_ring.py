@@ -82,8 +82,8 @@ class EventRing:
                 after = batch[0]
                 yield batch[1]
             else:
-                had_none, is_quiet = await self._news(stream)
-                after = max(after, had_none)
+                skip_to, is_quiet = await self._wait_for_event(stream)
+                after = max(after, skip_to)
                 if is_quiet:
                     yield b": alive\n\n"
 
@@ -96,7 +96,7 @@ class EventRing:
                 break
         return after, bytes(texts)
 
-    async def _news(self, stream: str) -> tuple[int, bool]:
+    async def _wait_for_event(self, stream: str) -> tuple[int, bool]:
         """Wait for an event. Return the last message without an event for this stream, and whether the wait timed out.
         The reader skips to that message, so it sees no false gap when busier streams have filled the ring."""
         woken: asyncio.Future[int] = asyncio.get_running_loop().create_future()
@@ -110,10 +110,10 @@ class EventRing:
                 del self._waiting[stream]
         return (woken.result(), False) if woken.done() else (self.count - 1, True)
 
-    def _wake(self, stream: str, had_none: int = -1) -> None:
+    def _wake(self, stream: str, skip_to: int = -1) -> None:
         for woken in self._waiting.get(stream, ()):
             if not woken.done():
-                woken.set_result(had_none)
+                woken.set_result(skip_to)
 
     def _drop_oldest(self) -> None:
         kept = self._streams[stream := self._order.popleft()]

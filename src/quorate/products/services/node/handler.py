@@ -36,31 +36,31 @@ class ServiceHandler:
     async def post(self, order: MoneyOrder) -> ServiceListing:
         """Post a transaction that opens or changes a service. Raises an error if the ledger rejects it."""
         tx = read_transaction(order.transaction)
-        if not isinstance(wish := tx.value, OpenService | ChangeService):
+        if not isinstance(action := tx.value, OpenService | ChangeService):
             raise errors.InvalidField(
                 f"this endpoint does not accept a transaction of type {tx.signed.noun}",
                 field="transaction",
                 limit="open_service or change_service",
             )
-        if wish.terms and wish.terms.gateways and not RULES[self._node.members.protocol].gateways_sign:
-            said = "this network's protocol is too old to restrict a service to named gateways"
-            raise errors.InvalidField(said, field="gateway", fix="run quorate network upgrade, or omit --gateway")
+        if action.terms and action.terms.gateways and not RULES[self._node.members.protocol].gateways_sign:
+            text = "this network's protocol is too old to restrict a service to named gateways"
+            raise errors.InvalidField(text, field="gateway", fix="run quorate network upgrade, or omit --gateway")
         self._ledger_client.verify(order)
         before = await self._ledger_client.holdings(tx.signer)  # fail before posting if the ledger is down
         if (answer := await self._ledger_client.post(order)) is None:
-            said, fix = (
+            text, fix = (
                 "the ledger did not respond, but may still accept the order",
                 "check quorate service list before you try again",
             )
-            raise errors.NoNetwork(said, field="ledger", fix=fix)
+            raise errors.NoNetwork(text, field="ledger", fix=fix)
         if answer.status != Status.OK:
-            raise self._refusal(answer, wish, before)
+            raise self._make_error(answer, action, before)
         await self._ledger_client.holdings(tx.signer, tx.id)  # wait for a validator that is a block behind
-        service = wish.service if isinstance(wish, ChangeService) else service_id(tx.signer, tx.id)
+        service = action.service if isinstance(action, ChangeService) else service_id(tx.signer, tx.id)
         return ServiceListing(await self._records.ask(service=service))
 
-    def _refusal(self, answer: Answer, wish: OpenService | ChangeService, has: Holdings) -> errors.QuorateError:
-        is_native = isinstance(wish, OpenService) and any(need.startswith("native:") for need in wish.needs)
+    def _make_error(self, answer: Answer, action: OpenService | ChangeService, has: Holdings) -> errors.QuorateError:
+        is_native = isinstance(action, OpenService) and any(need.startswith("native:") for need in action.needs)
         more = (
             f"for a Python app, run quorate runtime add {'native' if is_native else 'python'} on the providers; "
             "add operators with quorate network "
@@ -94,9 +94,9 @@ class ServiceHandler:
                 limit=f"{detail} per account",
                 fix="remove one with quorate service stop NAME --remove",
             ),
-            Status.UNKNOWN_SERVICE: _unknown(),
+            Status.UNKNOWN_SERVICE: _unknown_error(),
         }
-        return known.get(answer.status) or refusal_of_move(answer, wish, has, self._node.genesis.bond_micro)
+        return known.get(answer.status) or refusal_of_move(answer, action, has, self._node.genesis.bond_micro)
 
     async def listing(self, account: NodeId) -> ServiceListing:
         return ServiceListing(await self._records.ask(account=account))
@@ -105,7 +105,7 @@ class ServiceHandler:
         """Return the proof of a service's record, retrying until the ledger has signed the record's block."""
         for _ in range(TRIES):
             if not (found := await self._records.ask(name=name) if is_service_name(name) else ()):
-                raise _unknown()
+                raise _unknown_error()
             if proof := self._records.proof_of(found[0]):
                 return proof
             await asyncio.sleep(ASK_AGAIN_S)
@@ -130,15 +130,15 @@ class ServiceHandler:
             return record is not None and caller.sees(record.owner) and member in record.members
 
         if not fits(self._records.known(service)) and not any(map(fits, await self._records.ask(service=service))):
-            said = "that node is not a member of any of your services"
-            raise errors.UnknownContract(said, field="service", fix="run quorate service list to see your services")
+            text = "that node is not a member of any of your services"
+            raise errors.UnknownContract(text, field="service", fix="run quorate service list to see your services")
 
     @property
     def backend(self) -> NetworkBackend:
         return self._node.part(NetworkBackend)
 
 
-def _unknown() -> errors.UnknownContract:
+def _unknown_error() -> errors.UnknownContract:
     return errors.UnknownContract(
         "no service has this name", field="service", fix="run quorate service list to see your services"
     )

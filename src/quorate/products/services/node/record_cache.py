@@ -37,8 +37,8 @@ class ServiceRecords:
         self._requests = PeerRequests[ServiceNews](node, ASK_AGAIN_S)
         self._refreshing: set[bytes] = set()
         self._denied: set[Digest] = set()
-        node.read(Proven, self._proven)
-        node.read(ServiceNews, self._on_news)
+        node.read(Proven, self._on_proven)
+        node.read(ServiceNews, self._on_update)
 
     def known(self, service: Digest) -> ServiceRecord | None:
         """Return the newest cached record, unless the ledger has since reported the service as unknown."""
@@ -57,10 +57,12 @@ class ServiceRecords:
     ) -> tuple[ServiceRecord, ...]:
         """Query the ledger for records by id, name or owner. Raises NoNetwork if it does not respond."""
         node = self._node
-        ask = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
+        request = AskServices(node.network, service, name, account, node.ports.entropy.draw(DIGEST_BYTES))
         chain = node.ports.chain
-        if news := await self._requests.ask_ledger(chain, Outgoing(chain.address, ask), ask.nonce, TRIES * ASK_AGAIN_S):
-            return tuple(self._known.get(record.service, record) for record in news.records)
+        if update := await self._requests.ask_ledger(
+            chain, Outgoing(chain.address, request), request.nonce, TRIES * ASK_AGAIN_S
+        ):
+            return tuple(self._known.get(record.service, record) for record in update.records)
         raise ledger_silent()
 
     def refresh(self, service: Digest, source: bytes = b"") -> None:
@@ -80,15 +82,15 @@ class ServiceRecords:
         finally:
             self._refreshing.discard(source)
 
-    def _on_news(self, message: Message, turn: Turn) -> None:
+    def _on_update(self, message: Message, turn: Turn) -> None:
         if not self._node.ports.chain.speaks(message.sender):
             return
-        news = decode(message.body, ServiceNews)
-        if self._requests.answered(message.sender, news.nonce, news):  # the waiting task resumes after we return
-            for record in news.records:
+        update = decode(message.body, ServiceNews)
+        if self._requests.answered(message.sender, update.nonce, update):  # the waiting task resumes after we return
+            for record in update.records:
                 self._learn(record, turn)
 
-    def _proven(self, message: Message, turn: Turn) -> None:
+    def _on_proven(self, message: Message, turn: Turn) -> None:
         # Most events concern jobs. Skip those without verifying their proofs again.
         proven = self._node.transactions.proven(message) if _EVENT in message.body else None
         if proven and type_tag_in(proven.event) == type_tag(ServiceChanged):

@@ -51,22 +51,22 @@ class ServiceBills(Asker):
         self._handlers: dict[Digest, _BillHandler] = {}
         self._civil = node.ports.clock.now_ms
         self._alarm = node.alarm("service bills", self._tick)
-        self._is_looking = False
-        node.part(ServiceRecords).listeners.append(self._learned)
-        node.read(MemberTally, self._tallied)
+        self._is_scheduled = False
+        node.part(ServiceRecords).listeners.append(self._on_record)
+        node.read(MemberTally, self._on_tally)
         node.read(BillSigned, self._signed)
 
     def begin(self, hosted: HostedService) -> None:
         watch = BillWatch(self._node.node_id, hosted.record, self._civil())
         self._handlers[hosted.record.service] = _BillHandler(watch, hosted.head)
-        if not self._is_looking:
+        if not self._is_scheduled:
             self._tick_later()
 
     def _tick_later(self) -> None:
-        self._is_looking = bool(self._handlers)
+        self._is_scheduled = bool(self._handlers)
         self._alarm.set(Millis(self._node.now() + LOOK_MS) if self._handlers else None)
 
-    def _learned(self, record: ServiceRecord, turn: Turn) -> None:
+    def _on_record(self, record: ServiceRecord, turn: Turn) -> None:
         handler, now = self._handlers.get(record.service), self._civil()
         if handler is None or record.revision <= handler.watch.record.revision:
             return
@@ -118,20 +118,20 @@ class ServiceBills(Asker):
             if seat.member != self._node.node_id:
                 turn.send(seat.member, value, after_save=False)
 
-    def _tallied(self, message: Message, turn: Turn) -> None:
+    def _on_tally(self, message: Message, turn: Turn) -> None:
         tally = decode(message.body, MemberTally)
         if handler := self._handlers.get(tally.service):
             handler.watch.hear(message.sender, tally, self._civil())
 
     def _signed(self, message: Message, turn: Turn) -> None:
-        said = decode(message.body, BillSigned)
-        bill, handler = said.bill, self._handlers.get(said.bill.service)
-        if handler is None or not has_signed(handler.watch.record.seat_of(message.sender), bill, said.signature):
+        signed = decode(message.body, BillSigned)
+        bill, handler = signed.bill, self._handlers.get(signed.bill.service)
+        if handler is None or not has_signed(handler.watch.record.seat_of(message.sender), bill, signed.signature):
             return
-        if not said.is_answer:
+        if not signed.is_answer:
             self._examine(handler, message.sender, bill, turn)
         elif bill == handler.bill:
-            handler.signatures[message.sender] = said.signature
+            handler.signatures[message.sender] = signed.signature
             self._post(handler, bill, turn)
 
     def _examine(self, handler: _BillHandler, proposer: NodeId, bill: ServiceBill, turn: Turn) -> None:
@@ -139,8 +139,8 @@ class ServiceBills(Asker):
         if bill.number != record.meter.bills + 1:
             self._node.part(ServiceRecords).refresh(record.service, proposer)
         self._measure(handler)
-        if fault := handler.watch.why_unfair(bill, handler.head, handler.stored_bytes, self._civil()):
-            text = f"this member did not sign a bill of service {record.name}: {fault}"
+        if reason := handler.watch.why_unfair(bill, handler.head, handler.stored_bytes, self._civil()):
+            text = f"this member did not sign a bill of service {record.name}: {reason}"
             self._node.fault_log.write(logging.INFO, proposer.hex()[:8], text, kind="bill")
         elif record.seat_of(self._node.node_id):
             turn.send(proposer, BillSigned(bill, self._key.sign(bill), is_answer=True), after_save=False)

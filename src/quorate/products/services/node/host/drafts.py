@@ -74,24 +74,27 @@ class SlotDrafts:
         draft = self._draft
         return draft.said.slot if draft is not None and draft.said.slot.before == head else None
 
-    def take(self, said: SlotDrafted) -> None:
+    def take(self, drafted: SlotDrafted) -> None:
         """Make this draft from the leader the current one."""
-        known, slot = self._draft, said.slot
+        known, slot = self._draft, drafted.slot
         if known is None or known.said.slot != slot:
             attempt = known.attempt + 1 if known is not None and known.said.slot.before == slot.before else 1
             is_late = self._place.node.ports.clock.now_ms() - slot.time_ms > TIME_OFF_MS_MAX
-            statement = draft_rules.describe_draft(said.term, slot)
-            self._draft = _Draft(said, statement, attempt, is_late, taken_ms=self._now(), said_ms=self._now())
+            statement = draft_rules.describe_draft(drafted.term, slot)
+            self._draft = _Draft(drafted, statement, attempt, is_late, taken_ms=self._now(), said_ms=self._now())
 
-    def is_vouched_for(self, said: SlotDrafted) -> bool:
+    def is_vouched_for(self, drafted: SlotDrafted) -> bool:
         """Return whether enough members have run this draft to prove that it comes from the leader."""
-        return len(self._find_results(draft_rules.describe_draft(said.term, said.slot))) > self._place.record.liars_max
+        return (
+            len(self._find_results(draft_rules.describe_draft(drafted.term, drafted.slot)))
+            > self._place.record.liars_max
+        )
 
-    def propose(self, said: SlotDrafted, turn: Turn) -> None:
+    def propose(self, drafted: SlotDrafted, turn: Turn) -> None:
         """Send the leader's own draft to the other members."""
-        self.take(said)
+        self.take(drafted)
         self.admit()
-        self._place.send(self._place.other_seats, said, turn)
+        self._place.send(self._place.other_seats, drafted, turn)
 
     def admit(self) -> None:
         """Record that the current draft is valid and may follow this member's head."""
@@ -132,10 +135,10 @@ class SlotDrafts:
                 self._results[place.own] = ran, self._now()
                 draft.ran_ms = draft.said_ms = self._now()
                 place.send(place.other_seats, ran, turn)
-        if draft.attempt <= DRAFTS_MAX and len(results) < place.record.needed and self._is_patient(draft):
+        if draft.attempt <= DRAFTS_MAX and len(results) < place.record.needed and self._may_wait(draft):
             replica.moved_ms = self._now()
 
-    def _is_patient(self, draft: _Draft) -> bool:
+    def _may_wait(self, draft: _Draft) -> bool:
         """Return whether results may be missing only because calls are still running within their time limit."""
         if draft.ran_ms is None:
             return self._replica.is_running_draft
@@ -161,8 +164,8 @@ class SlotDrafts:
         assert draft is not None
         if draft.block is not None:
             return draft.block
-        slot, rans = draft.said.slot, self._find_results(draft.statement)
-        results = [ran.signed.result for ran in rans]
+        slot, runs = draft.said.slot, self._find_results(draft.statement)
+        results = [ran.signed.result for ran in runs]
         if (agreement := draft_rules.find_agreement(self._place.record, results, len(slot.messages))) is None:
             return None
         if draft.quorum_ms is None:
@@ -170,10 +173,10 @@ class SlotDrafts:
         if (count := draft_rules.count_decided(slot, results, agreement, self._now() - draft.quorum_ms)) is None:
             return None
         ends = agreement.ends
-        equal = [ran for ran in rans if ran.signed.result.ends[: len(ends)] == ends]
+        equal = [ran for ran in runs if ran.signed.result.ends[: len(ends)] == ends]
         logs = min(equal, key=lambda ran: (ran.signed.by.member != self._place.own, ran.signed.by.member)).logs
         block = draft_rules.build_block(slot, ends, logs[:count])
-        draft.block = block, tuple(ran.signed for ran in rans)
+        draft.block = block, tuple(ran.signed for ran in runs)
         self.size = draft_rules.choose_draft_size(self.size, block)
         return draft.block
 

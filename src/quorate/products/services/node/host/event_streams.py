@@ -30,7 +30,7 @@ class MemberStreams:
         self._leases: dict[NodeId, dict[str, _Lease]] = {}
 
     def asked(self, gateway: NodeId, ask: AskEvents, count: int, now: int) -> EventsShown | None:
-        self._reach(count)
+        self._skip_to(count)
         leases = self._leases.setdefault(gateway, {})
         if ask.stream not in leases and len(leases) >= GATEWAY_STREAMS_MAX:
             leases = self._leases[gateway] = {name: one for name, one in leases.items() if now < one.until_ms}
@@ -46,7 +46,7 @@ class MemberStreams:
         return EventsShown(ask.service, ask.stream, since, count, ask.since < since, tuple(events))
 
     def add(self, entry: SlotEntry, now: int, turn: Turn) -> None:
-        self._reach(entry.slot.number)
+        self._skip_to(entry.slot.number)
         self._count = entry.head.count
         self._leases = {gateway: leases for gateway, leases in self._leases.items() if leases}
         for event in (event for outcome in entry.outcomes for event in outcome.events):
@@ -65,7 +65,7 @@ class MemberStreams:
                 shown = EventsShown(event.service, event.stream, lease.told_until, until, False, events)
                 turn.send(gateway, shown, after_save=False)
 
-    def _reach(self, count: int) -> None:
+    def _skip_to(self, count: int) -> None:
         """Reset if the member has skipped to `count` by a state transfer, so that it reports the missed events as a
         gap."""
         if count != self._count:

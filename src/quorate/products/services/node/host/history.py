@@ -48,7 +48,7 @@ class ServiceHistory:
         self._rows.put(ENTRY, first, encode(entry))
         for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
             if message.origin != "timer":
-                self._rows.put(NAME, self._hidden(outcome.answered.message), first)
+                self._rows.put(NAME, self._row_name(outcome.answered.message), first)
         for row in self.letter_rows(entry):
             self._rows.put(UNSENT, row, b"")
         self.bodies.keep_ordered(entry.slot)
@@ -73,10 +73,10 @@ class ServiceHistory:
         self._rows.put(OWN, _OUTLINE, pack(_Outline(self.gaps, self.releases)))
 
     def has_message(self, message: Digest) -> bool:
-        return self._rows.has(NAME, self._hidden(message))
+        return self._rows.has(NAME, self._row_name(message))
 
     def entry_of_message(self, message: Digest) -> SlotEntry | None:
-        first = self._rows.load(NAME, self._hidden(message))
+        first = self._rows.load(NAME, self._row_name(message))
         return self.entry_from(int.from_bytes(first, "big")) if first else None
 
     def entry_from(self, number: int) -> SlotEntry | None:
@@ -108,7 +108,7 @@ class ServiceHistory:
             number = entry.slot.number - 1 if ask.backwards else entry.head.count
         return HistoryPart(tuple(bodies), len(bodies[0]) if bodies else 0)
 
-    def _hidden(self, message: Digest) -> bytes:
+    def _row_name(self, message: Digest) -> bytes:
         return self._rows.key.keyed("message name", message)
 
 

@@ -104,7 +104,7 @@ class HostedService:
         if not self._is_closed:
             self._wake_in(BUSY_MS)
             self._node.attempt(self.record.service, self._move_slots, turn)
-            self._node.attempt(self.record.service, self._keep_time, turn)
+            self._node.attempt(self.record.service, self._run_timers, turn)
 
     def _move_slots(self, turn: Turn) -> None:
         self._commit(turn)
@@ -113,7 +113,7 @@ class HostedService:
             self._commit(turn)
             self.order.make_progress(turn)
 
-    def _keep_time(self, turn: Turn) -> None:
+    def _run_timers(self, turn: Turn) -> None:
         now = self._node.now()
         self.intake.pass_on(turn)
         if now - self._ticked_ms >= BUSY_MS:
@@ -158,10 +158,10 @@ class HostedService:
         if self._alarm is None or due_ms < self._alarm_ms:
             if self._alarm is not None:
                 self._alarm.cancel()
-            self._alarm = asyncio.get_running_loop().call_later(delay_ms / 1000, self._ring)
+            self._alarm = asyncio.get_running_loop().call_later(delay_ms / 1000, self._on_alarm)
             self._alarm_ms = due_ms
 
-    def _ring(self) -> None:
+    def _on_alarm(self) -> None:
         self._alarm = None
         is_busy = self.order.is_awake or self.intake.waiting or self.replica.is_behind or self.view_change.is_under_way
         is_busy = is_busy or bool(self.upload_intake.under_way)
