@@ -1,4 +1,4 @@
-"""Shows the node's open auctions on the mesh, and finds those of others. A private job has no published ask."""
+"""Publishes the node's open auctions on the mesh, and finds those of other nodes. Private jobs are left out."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from quorate.node.peers.discovery import DiscoveryReply
 
 AUCTION = "auction"
 SHOWN_MAX = 16
-"""Of one node."""
+"""The maximum number of auctions that one node publishes."""
 LISTED_MAX = 256
 
 
 class Auctions:
-    """`published` returns the node's own. `region` is what its operator has stated."""
+    """Publishes and lists auctions. `published` returns this node's own; `region` is its declared region."""
 
     def __init__(self, node: Node, published: Callable[[], Sequence[Ask]], region: str) -> None:
         self._node, self._published, self._region = node, published, region
@@ -40,7 +40,7 @@ class Auctions:
         self._node.discovery.show(AUCTION, [AUCTION] if asks else [], data, self._region)
 
     async def open(self, wanted: Wanted, price_micro: int) -> tuple[OpenAuction, ...]:
-        """Those that close first. The regions of `wanted` are those of the buyers."""
+        """Return the matching open auctions by closing time. `wanted.regions` selects the regions of the buyers."""
         discovery = self._node.discovery
         answers = await asyncio.gather(*(discovery.ask(ring.pattern(AUCTION)) for ring in rings(wanted, "", "")))
         asks = [ask for replies in answers for reply in replies[:LISTED_MAX] for ask in self._asks_in(reply)]

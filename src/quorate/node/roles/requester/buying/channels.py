@@ -1,4 +1,4 @@
-"""A requester's side of its channels: chooses one for a job of one place, and signs vouchers (docs/adr/market.md)."""
+"""The payer's side of channels: picks one for a single-provider job, and signs vouchers (docs/adr/market.md)."""
 
 from __future__ import annotations
 
@@ -34,20 +34,20 @@ from quorate.node.state_machines import Machines
 from quorate.verify.methods import method_of
 
 REST_MS = 60_000
-"""A channel gets no jobs for so long after its payee has refused one or has fallen silent."""
+"""How long a channel gets no jobs after its payee has refused a job or stopped responding."""
 EXPERIENCE_STEP = 1_000
-"""Payees whose scores differ by less share the work."""
+"""Payees' scores are rounded to this step, so that payees with similar scores share the work."""
 
 
 def may_use_channel(core: JobCore) -> bool:
-    """Votes mean something only if the ledger draws the voters. Only the ledger takes a bond for a false proof."""
+    """Return whether a channel may pay for the job. Votes and proofs need the ledger, for its draw and its bonds."""
     is_alone = method_of(core.proof).places == 1 and core.call is None and not method_of(core.proof).is_proved
     return is_alone and core.buy is None and not core.demands.bond_micro and not needs_proven_operator(core)
 
 
 class PayerChannels(ChannelSide):
-    """`follow` has the node fetch the offers of providers, and keep them fresh. Make it before the `jobs`, so that
-    it is restored before them."""
+    """The channels through which this node pays. `follow` fetches providers' offers and keeps them up to date. Create
+    this object before the job state machines, so that it is restored before them."""
 
     def __init__(
         self,
@@ -62,14 +62,14 @@ class PayerChannels(ChannelSide):
         self._follow = follow
         self._unsigned: dict[bytes, bool] = {}
         self._terms: dict[bytes, tuple[bytes, bytes]] = {}
-        """Channel and agreement of each job under way."""
+        """The channel id and agreement id of each running job."""
         self._resting: dict[bytes, int] = {}
         self.is_taken: Callable[[bytes], bool] = lambda channel: False
-        """Whether a channel pays for a reservation, and so for no job."""
+        """Tests whether a channel pays for a reservation, in which case jobs cannot use it."""
         node.read(AskVoucher, self._reminded)
 
     def of(self, core: JobCore) -> list[ChannelState]:
-        """The open channels that could pay for this job: only those of its own requester."""
+        """Return the open channels that could pay for this job. Only those of its own requester qualify."""
         if not self.machines.live or not may_use_channel(core):
             return []
         usable = (one for key, one in self.machines.live.items() if one.stage == "open" and not self.is_taken(key))
@@ -80,10 +80,10 @@ class PayerChannels(ChannelSide):
         if event.opened.channel in self.machines.live:
             self._follow((event.opened.payee,))
 
-    # The ledger's absence
+    # Ledger outages
 
     def halt(self) -> LedgerHalted | None:
-        """Why the ledger cannot be reached, if it cannot."""
+        """Return an error that explains why the ledger is unreachable, or None if it is reachable."""
         node = self.node
         try:
             node.quorum_reads.require_quorum()
@@ -94,8 +94,8 @@ class PayerChannels(ChannelSide):
         return LedgerHalted(f"the sequencer {absence}", field="ledger", fix=fix) if absence else None
 
     def require_ledger(self, cores: Iterable[JobCore]) -> None:
-        """Raises LedgerHalted or DiskFull if one of these new jobs needs a ledger that cannot serve it. A job of one
-        place may wait for a sequencer, as long as its match clock allows."""
+        """Raise LedgerHalted or DiskFull if one of these new jobs needs the ledger and the ledger cannot serve it. A
+        single-provider job is allowed to wait for an absent sequencer until its match timeout."""
         try:
             self.node.transactions.require_room()
         except DiskFull:
@@ -111,10 +111,10 @@ class PayerChannels(ChannelSide):
         if halt and needy and self.node.validator_history.has_validators:
             raise halt
 
-    # Choosing
+    # Choosing a channel
 
     def match(self, state: JobState) -> Matched | Unmatched | None:
-        """The event for a job that a channel pays, or that waits for one. None if it needs an escrow."""
+        """Match a job with a channel. Return Unmatched if it should wait for one, or None if it needs an escrow."""
         now = self.node.now()
         usable = (one for one in self.of(state.value.core) if one.opened.channel not in state.passed)
         is_full = False
@@ -126,7 +126,7 @@ class PayerChannels(ChannelSide):
                 terms = msgspec.structs.replace(found.agreement, channel=own.opened.channel)
                 return Matched(terms, found.roster, offer=listing.offer)
             is_full = True
-        # Other jobs seldom cost all that is held for them, so there will be room again.
+        # Jobs seldom cost all the money that is held for them, so the channel will probably have room again.
         may_wait = now < (state.moved_ms or state.submitted_ms) + state.value.core.timeouts.match_ms // 2
         if is_full and (may_wait or self.halt()):
             return Unmatched("MatchTimeout", "what is left in the channel is held for other jobs")
@@ -137,7 +137,7 @@ class PayerChannels(ChannelSide):
         return None
 
     def _ranked(self, state: JobState, usable: Iterable[ChannelState]) -> list[tuple[ChannelState, Listing]]:
-        """Payees that are not dear come first. Then the best experience counts, and the fewest jobs for each slot."""
+        """Rank the channels: payees that are not overpriced first, then by local reputation, then by jobs per slot."""
         experience = self._market.experience(state.value.core)
         now = self.node.now()
 
@@ -160,7 +160,7 @@ class PayerChannels(ChannelSide):
         return compute_price_factors(job, fitting)
 
     def _listing(self, payee: NodeId) -> Listing | None:
-        """The payee's newest offer. While the ledger is away, nobody can say that it was withdrawn."""
+        """Return the payee's newest usable offer. While the ledger is unreachable, it need not be confirmed."""
         self._follow((payee,))
         offer, member = self._market.about(payee)[0], self.node.members.get(payee)
         if offer is None or member is None or member.removed_ms or self.node.presence.is_withdrawing(payee):
@@ -179,7 +179,7 @@ class PayerChannels(ChannelSide):
         asked = MatchRequest(
             state.value, state.job_id, node.genesis, node.network, node.node_id, state.audit_seed, now_ms
         )
-        # A channel does not prove the operator to the client, which would then refuse the key.
+        # Check the policies without the operator: a channel does not prove it, so the client would withhold the key.
         if self._market.refused(state.value.core, [listing._replace(operator="")]):
             return None
         found = match(asked, [listing], scores)
@@ -188,7 +188,7 @@ class PayerChannels(ChannelSide):
     # Jobs
 
     def changed(self, state: JobState, turn: Turn) -> bytes:
-        """Holds money for a job under way. Returns the agreement that a job has given up, or nothing."""
+        """Hold or release a job's money in its channel. Return the id of the released agreement, or b"" if none."""
         before = self._terms.get(state.job_id)
         is_on = state.offer is not None and state.stage != "done"
         if is_on and before is None:
@@ -211,7 +211,7 @@ class PayerChannels(ChannelSide):
             turn.put(self._unsigned, state.job_id, True)
 
     def on_turn_end(self, turn: Turn) -> None:
-        """Signs the agreements of this turn with one signature."""
+        """Sign all agreements of this turn with one signature."""
         if not self._unsigned:
             return
         waiting = (self._jobs().live.get(job) for job in self._unsigned)
@@ -228,7 +228,7 @@ class PayerChannels(ChannelSide):
         self._jobs().step(state.job_id, Covered(own.proof, signed), turn)
 
     def _pay(self, state: JobState, amount_micro: int, turn: Turn) -> None:
-        """The channel's sum and the job's end are saved together, so no job is paid twice."""
+        """Pay for a job. The channel's total and the job's end are saved together, so no job is paid twice."""
         key = state.terms.channel
         before = self.machines.get(key)
         self.machines.step(key, Pay(state.agreement_id, amount_micro), turn)

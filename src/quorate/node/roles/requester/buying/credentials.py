@@ -1,7 +1,7 @@
-"""Fetches the presentations that offers name, and says which claims of a provider are proven.
+"""Fetches the credential presentations that offers list, and determines which claims of a provider are proven.
 
-A presentation counts only for the node that is its subject. So a provider gains nothing by naming another's. What has
-not arrived, or cannot be checked, proves nothing. Presentations stay in memory: each has at most 4 KiB.
+A presentation counts only for the node that is its subject, so listing another node's gains a provider nothing. A
+missing or unverifiable presentation proves nothing. Presentations are kept in memory; each is at most 4 KiB.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from quorate.node.node import Node
 
 AT_ONCE = 16
 PAUSES_S = (0.2, 1.0, 5.0)
-"""After each try that leaves something missing. Then the next job that needs the claims asks again."""
+"""The pauses after incomplete download attempts. After the last, the next job that needs the claims retries."""
 KEPT_MAX = 2 * CREDENTIALS_MAX
-"""For each provider: those of its newest offer, and of the one before."""
+"""The number of presentations kept per provider: enough for its newest offer and the previous one."""
 JUDGED_MS = 60_000
 
 
@@ -47,7 +47,7 @@ class Presentations:
         self._places = asyncio.Semaphore(AT_ONCE)
 
     def fetch(self, offer: Offer) -> None:
-        """One task for each provider, however many offers it sends."""
+        """Start downloading the offer's missing presentations, with at most one task per provider."""
         provider, is_asked = offer.provider, offer.provider in self._wanted
         is_missing = not self._texts.get(provider, {}).keys() >= set(offer.credentials)
         if is_missing and (is_asked or len(self._wanted) < KNOWN_MAX):
@@ -90,7 +90,7 @@ class Presentations:
         return [texts[digest] for digest in offer.credentials if digest in texts]
 
     def proven(self, issuers: Collection[str], now_ms: int) -> Callable[[Offer], IssuersClaims]:
-        """For one round of matching: the claims that each of these issuers vouches for. It looks at the disk once."""
+        """Return a function that gives an offer's proven claims by issuer. The trust files are read only once."""
         trust, named = TrustFiles(), frozenset(issuers)
         with suppress(BadCredential):
             trust = self.folder.trust() if self.folder and named else trust

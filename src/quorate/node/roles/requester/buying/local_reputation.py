@@ -1,4 +1,4 @@
-"""Keeps the node's own experience on its disk (`market/local_reputation.py`). No message and no endpoint shows it."""
+"""Stores the node's own scores of operators (`market/local_reputation.py`). They never leave the node."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ class _Histories(msgspec.Struct, frozen=True):
 
 
 class LocalReputation:
-    """`kind` is that of a job's program. There is one row for each kind and each operator that has worked here.
-    Kinds whose honest members can differ also have one for each requester."""
+    """The scores, with one row per operator and program kind. If honest members can get different results for a kind
+    (`may_split`), the history of their votes is kept separately for each requester."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -47,7 +47,7 @@ class LocalReputation:
             self._known[saved.operator, saved.kind] = saved.experience
 
     def score(self, operator: str, kind: str) -> int:
-        """0 to 10,000. A stranger has 5,000."""
+        """Return the operator's score, from 0 to 10,000. An unknown operator has 5,000."""
         known = self._known.get((operator, kind))
         return known.at(self._node.ports.clock.now_ms()) if known else Experience().score
 
@@ -67,7 +67,7 @@ class LocalReputation:
         return score
 
     def job_ended(self, state: JobState, turn: Turn) -> None:
-        """Learn from the members of a job, unless its user has named them, and so could have one outvoted."""
+        """Score a job's members, unless the user chose the operators and so could have one outvoted on purpose."""
         core = state.value.core
         lessons = [] if core.demands.operators else _list_lessons(state, self._should_count)
         if not core.program.may_split:
@@ -82,9 +82,10 @@ class LocalReputation:
             turn.saves_side_rows = True
 
     def _should_count(self, slot: Slot, lesson: Lesson) -> bool:
-        """Count the jobs that a member misses together as one, because a nap during a batch must not bar it for days.
+        """Return whether a member's outcome should affect its score.
 
-        The remaining jobs of that batch earn it nothing, so that it cannot hide many failures behind them.
+        Jobs that it misses together count as one, so that a brief outage during a batch does not bar it for days. Its
+        successes in that batch do not count either, so that they cannot hide many failures.
         """
         is_absent = slot.opening is None and not slot.refuted
         if slot.assigned_ms <= self._absence_counted_ms.get(slot.member, -1):
@@ -103,15 +104,15 @@ def _build_key(core: JobCore) -> bytes:
 
 
 def _list_lessons(state: JobState, should_count: Callable[[Slot, Lesson], bool]) -> list[tuple[str, Lesson]]:
-    """Return the operator of each member of an ended job, with what the job shows about it."""
+    """Return the operator of each member of an ended job, with its outcome: "good", "wrong" or "failed"."""
     program = state.value.core.program
-    # Being busy or slow is no fault. If it cost experience, only the idle would remain in the rosters of a busy pool.
+    # Do not penalize busy or slow members. Otherwise only idle ones would remain in the rosters of a busy pool.
     slots = [slot for past in state.rounds for slot in past.slots if not slot.may_have_been_busy]
     votes = {slot.member: vote for slot in slots if slot.opening and (vote := vote_of(slot.opening))}
     expected = state.accepted
     if expected is None and program.may_split:
-        # Without operators for a second round, one lie ends the job. So the majority of its votes counts. Failures do
-        # not, because the job or this node may have caused them.
+        # Without operators for a second round, one false vote fails the job, so score against the majority vote.
+        # Members without a vote are skipped, because the job or this node may have caused their failure.
         expected = count(votes, len(votes), needed=max(2, len(votes) // 2 + 1)).choice
         slots = [slot for slot in slots if slot.member in votes]
     if expected is None:
@@ -130,6 +131,6 @@ def _list_lessons(state: JobState, should_count: Callable[[Slot, Lesson], bool])
 
 
 def bills_sound(function: str) -> bool:
-    """Such a model bills the length of its sound, which may be longer than the job took."""
+    """Return whether the function is a model that bills by audio length, which may exceed the job's run time."""
     model = find_model(function) if function else None
     return model is not None and model.task in ("transcribe", "speak")

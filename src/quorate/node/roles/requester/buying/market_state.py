@@ -1,5 +1,5 @@
-"""What a requester's node knows about the market: the offers that it has found, the ledger's word on them, and the load
-and answer time of their providers."""
+"""A requester node's view of the market: the offers that it has found (the *book*), which of them the ledger lists as
+valid (*standing*), and the load and response time of their providers."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ WEIGH_EVERY_MS = 200
 ASK_SOON_MS = 100
 COUNT_EVERY_MS = 200
 FEW_PLACES = 16
-"""Up to so many, the places are counted anew for each job. In a large batch that would cost too much."""
+"""Up to this many assignments, they are recounted for each job. In a large batch that would be too slow."""
 
 
 class LoadBalancer:
-    """Gives favourites to the jobs of one node. `book` has the offers of all providers in a roster. Counts the
-    unfinished places of this node's jobs at each provider, for `market/load_balancing.py`."""
+    """Steers this node's jobs towards idle providers. It counts the node's unfinished assignments at each provider for
+    `market/load_balancing.py`. `book` must contain the offer of every provider in a roster."""
 
     def __init__(self, book: Book) -> None:
         self._book = book
@@ -73,7 +73,7 @@ def _members(state: JobState) -> Iterable[NodeId]:
 
 
 class MarketState:
-    """Matches jobs with the book. It has no IO: the node asks the ledger and passes in the answers."""
+    """Matches jobs against the known offers. It does no I/O: the node passes in the ledger's responses."""
 
     def __init__(
         self,
@@ -84,8 +84,8 @@ class MarketState:
         kept: Callable[[Digest], Signed | None] = lambda offer: None,
         keys: Mapping[NodeId, KeyBundle] = MappingProxyType({}),
     ) -> None:
-        """`is_ledger` says whether a peer speaks for the ledger. `kept` finds an offer that the book has dropped, by
-        its digest. `keys` has the keys of the providers."""
+        """`is_ledger` tests whether a peer represents the ledger. `kept` loads a stored offer that is no longer in the
+        book, by its digest. `keys` holds the providers' public keys."""
         self._genesis = genesis
         self._network = network
         self._node = node
@@ -100,13 +100,13 @@ class MarketState:
         self._promised_by: dict[Digest, NodeId] = {}
         self._presumed: dict[Digest, tuple[str, str]] = {}
         self.answer_ms: dict[NodeId, int] = {}
-        """How long each provider takes to answer a question on the mesh."""
+        """Each provider's response time to a discovery query on the mesh."""
         self._weighed = Scores({}, {})
         self._weighed_ms = Millis(0)
         self.height = 0
         self.has_heard = False
         self.absence: Callable[[NodeId], str] = lambda provider: ""
-        """Says why a provider cannot be reached."""
+        """Returns why a provider is unreachable, or "" if it is reachable."""
         self.experience: Callable[[JobCore], Callable[[str], int]] = lambda core: lambda operator: STRANGER
         self.protocol: Callable[[], int] = lambda: OLDEST
         self.refused = self._weighed.refused
@@ -134,23 +134,22 @@ class MarketState:
         return listing is not None and listing.offer.expires_ms > now_ms and self.is_usable(listing.digest)
 
     def presume(self, provider: NodeId, offer: Digest, operator: str, neighbourhood: str) -> None:
-        """Takes an offer in the book for valid until the ledger answers again. An unknown score is the least."""
+        """Treat a known offer as valid until the ledger responds again. An unknown reputation is set to the minimum."""
         if (listing := self._book.named(offer)) and listing.offer.provider == provider:
             self._presumed[offer] = operator, neighbourhood
             self._reputation = {listing.offer.provider: self._genesis.reputation_gate} | self._reputation
 
     def timed(self, provider: NodeId, answer_ms: int) -> None:
-        """A slow answer may be this node's own fault, so the time rises slowly and falls at once."""
+        """Record a response time. The estimate falls at once but rises slowly, since a delay may be this node's own."""
         before = self.answer_ms.get(provider, answer_ms)
         self.answer_ms[provider] = min(answer_ms, (3 * before + answer_ms + 3) // 4)
 
     def unknown(self) -> Iterator[tuple[Digest, NodeId]]:
-        """Offers that are valid on the ledger but never arrived here, with their providers."""
+        """Yield the offers that are valid on the ledger but have not arrived here, with their providers."""
         return ((offer, provider) for offer, provider in self._promised_by.items() if not self.knows(offer))
 
     def signed_offer(self, offer: Digest) -> Signed:
-        """The offer with this digest. It may be older than the provider's present one, because rosters name offers by
-        digest."""
+        """Return the offer with this digest, even if its provider has replaced it, since a roster may still list it."""
         listing = self._book.named(offer)
         signed = listing.signed if listing else self._kept(offer)
         if signed is None:
@@ -162,14 +161,14 @@ class MarketState:
 
     @property
     def ask_again_ms(self) -> int:
-        """How soon to ask the ledger for the valid offers again: sooner while there is none."""
+        """The delay until the next request for the ledger's valid offers. It is shorter while there are none."""
         return ASK_EVERY_MS if self.standing_offers() else ASK_SOON_MS
 
     def question(self, providers: Iterable[NodeId]) -> AskStanding:
         return AskStanding(network=self._network, providers=tuple(providers))
 
     def standing(self, sender: NodeId, body: bytes) -> bool:
-        """Handles the ledger's list of valid offers. Ignores it, and returns False, if somebody else sent it."""
+        """Apply the ledger's list of valid offers. Return False, and ignore it, if the sender is not the ledger."""
         if not self._is_ledger(sender):
             return False
         answer = decode(body, Standing)
@@ -184,37 +183,37 @@ class MarketState:
         return True
 
     def about(self, provider: NodeId) -> tuple[Offer | None, int | None]:
-        """The newest offer of a provider, and its reputation if the ledger lists an offer of it."""
+        """Return a provider's newest offer, and its reputation if the ledger lists an offer from it."""
         listing = self._book.get(provider)
         return listing.offer if listing else None, self._reputation.get(provider)
 
     def standing_offers(self) -> int:
-        """How many offers are known here and valid on the ledger."""
+        """Count the offers that are both known here and valid on the ledger."""
         return sum(1 for _ in self._book.live(Millis(0), self._standing))
 
     def offering(self, wanted: Wanted, now_ms: Millis) -> list[Listing]:
-        """The offers of reachable providers that have what is wanted."""
+        """Return the offers of reachable providers that satisfy `wanted`."""
         return [one for one in self.reachable(now_ms) if wanted.is_met_by(one.offer)]
 
     def reachable(self, now_ms: Millis) -> list[Listing]:
         return [one for one in self._live(now_ms) if not self.absence(one.offer.provider)]
 
     def newest_of(self, providers: Iterable[NodeId]) -> list[Listing]:
-        """Without the ledger's word on them."""
+        """Return the newest offer of each provider, whether or not the ledger has confirmed it."""
         return [listing for provider in providers if (listing := self._book.get(provider))]
 
     def lacking(self, wanted: Wanted) -> int:
         return max(0, WANTED - len(self.offering(wanted, Millis(0))))
 
     def seats_free(self, core: JobCore, now_ms: Millis) -> int:
-        """How many more fitting offers the roster of such a job would take."""
+        """Return how many more suitable offers the roster of such a job has room for."""
         asked = self._request(_as_if(core), JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)
         return seats_free(asked, self._live(now_ms), self._scores({}, ()))
 
     def match(
         self, state: JobState, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
     ) -> Matched | Unmatched:
-        """Matches a job, and returns the event for its machine. `panel` has the prices of the members of a call."""
+        """Match a job, and return the event for its state machine. `panel` has the prices of a contract's members."""
         found = match(
             self._request(state.value, state.job_id, state.audit_seed, now_ms)._replace(panel=panel),
             self._live(now_ms),
@@ -229,15 +228,14 @@ class MarketState:
     def market_for(
         self, state: JobState, jobs: Iterable[JobState], now_ms: Millis
     ) -> tuple[MatchRequest, tuple[Listing, ...], Scores]:
-        """What a job needs to know that asks for offers of its own."""
+        """Return the match request, listings and scores for a job that requests its own offers."""
         request = self._request(state.value, state.job_id, state.audit_seed, now_ms)
         return request, self._live(now_ms), self._weights(jobs, now_ms)
 
     def quote(
         self, request: QuoteRequest, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
     ) -> Quote:
-        """The quote for a job: price, odds and who sees what, if it were matched now. Raises AboveCap if the job
-        exceeds a cap of the network."""
+        """Quote a job's price, odds and privacy as if it were matched now. Raise AboveCap above a network limit."""
         job = _as_if(request.core, request.input_bytes)
         check_caps(job, self._genesis)
         require_compatible_options(job.core)
@@ -250,7 +248,7 @@ class MarketState:
     def terms_for(
         self, job: Job, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...]
     ) -> Agreement | None:
-        """The agreement that a job would get now. Raises like `quote`."""
+        """Return the agreement that a job would get now, or None. Raise the same errors as `quote`."""
         check_caps(job, self._genesis)
         require_compatible_options(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
@@ -274,8 +272,7 @@ class MarketState:
         return tuple(one for one in listed if not self.is_withdrawing(one.offer.provider))
 
     def _weights(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:
-        """The scores of providers. The load is updated only a few times a second, so that jobs that arrive together
-        share one roster."""
+        """Return the providers' scores. They are cached briefly, so that jobs that arrive together share a roster."""
         is_new = self._weighed.reputation.keys() != self._reputation.keys()
         if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or is_new:
             unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
@@ -288,26 +285,25 @@ class MarketState:
         return known._replace(refused=self.refused, free_stakes=self._free_stakes)
 
     def _suites(self) -> dict[NodeId, Suite]:
-        """The signature suites of providers. Nobody asks for them on a network that accepts only post-quantum ones."""
+        """Return the providers' signature suites. They are not needed if the network allows only post-quantum ones."""
         if POST_QUANTUM.issuperset(self._genesis.suites):
             return {}
         return {provider: self._keys[provider].suite for provider in self._reputation if provider in self._keys}
 
     def _loads(self, jobs: Iterable[JobState]) -> dict[NodeId, int]:
-        """The load of each provider in thousandths: the places without a commitment yet, divided by the offered
-        slots."""
+        """Return each provider's load in thousandths, from its uncommitted assignments per offered slot."""
         rounds = (state.current for state in jobs if state.stage == "round")
         held = Counter(slot.member for current in rounds for slot in current.live if slot.commit is None)
         loads = {}
         for member, count in held.items():
             listing = self._book.get(member)
-            # A provider without free slots keeps a tenth of its weight, so that it can still be drawn.
+            # The cap leaves a fully loaded provider a tenth of its weight, so that it can still be drawn.
             loads[member] = min(900, 900 * count // max(1, 8 * listing.offer.slots if listing else 8))
         return loads
 
 
 def _as_if(core: JobCore, input_bytes: int = 0) -> Job:
-    """A job with this core and without an input. That is enough for a quote."""
+    """Return a placeholder job with this core and no input, which is enough for a quote."""
     filled = bytes(32) if core.result_key else b""
     return Job(
         core=core,

@@ -1,11 +1,11 @@
-"""Brings offers into the market of one requester's node.
+"""Collects offers for the market state of a requester's node.
 
-A provider answers a question on the mesh with a card that names its offer (`provider_search.py`). The node then follows
-that provider: it asks for the offer directly, and names the provider when it asks the ledger which offers are valid.
-It saves a valid offer and adds it to its book. It forgets an offer that is not listed within a minute. In a small
-network it also follows the members that have not answered, so that it can say who is missing.
+A provider responds to a discovery query with a *card* that has its offer's digest (`provider_search.py`). The node then
+*follows* the provider: it requests the offer directly, and asks the ledger whether that provider's offers are valid. A
+valid offer is saved and added to the book; one that the ledger does not list within a minute is dropped. In a small
+network the node also follows members that have not responded, so that it can report who is missing.
 
-While the ledger is silent, its last word holds, and a member without a valid offer is taken at its own word.
+While the ledger is unresponsive, its last list applies, and a member without a valid offer is trusted on its new one.
 """
 
 from __future__ import annotations
@@ -36,23 +36,23 @@ from quorate.node.roles.requester.buying.asks import ANSWER_ROWS
 from quorate.node.roles.requester.buying.market_state import MarketState
 
 OFFER_DAYS = 2
-"""How long an offer stays that no job names. Providers make a new one each hour."""
+"""How long an offer is stored if no job refers to it. Providers make a new offer each hour."""
 NAMED_DAYS = 32
-"""How long an offer stays for a job under way: longer than any term. At its end, the job keeps what it needs."""
+"""How long a running job's offers are stored: longer than any agreement. An ended job has its own retention rule."""
 WAITING_MAX = 1_024
 STANDS_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
 """How soon to ask the ledger again after an offer has arrived."""
 JUST_MS = 5_000
 ASK_PROVIDER_MS = 1_000
-"""How long to wait before asking a provider for the same offer again. The time doubles with each try."""
+"""The delay before requesting the same offer from a provider again. It doubles with each attempt."""
 ASK_PROVIDER_MS_MAX = 600_000
 IDLE_MS = 30_000
-"""A node of a large network that has had no job for so long asks the ledger only once in this time."""
+"""In a large network, a node without jobs for this long polls the ledger only at this interval."""
 SILENT_MS = 3_000
 PRESUMED_LASTS_MS = 600_000
-"""An offer that the ledger has not confirmed must last so long, and a member gets one saved in this time. Otherwise it
-could fill the disk with them."""
+"""The minimum remaining lifetime of an offer that is saved without the ledger's confirmation, and the minimum interval
+between two such offers of one member, which could otherwise fill the disk."""
 
 
 class Unposted(NamedTuple):
@@ -65,7 +65,7 @@ class Unposted(NamedTuple):
 
 
 class Asked(NamedTuple):
-    """When a provider was asked for an offer, when the ledger's list may have it asked again, and the next pause."""
+    """A request for an offer: when it was sent, when it may be retried, and the pause after that retry."""
 
     sent_ms: int
     again_ms: int
@@ -73,7 +73,7 @@ class Asked(NamedTuple):
 
 
 class Offers:
-    """Adds offers to the book of `market`, for the requester's node `node`."""
+    """Fetches and stores offers, and adds those that are valid to the book of `market`."""
 
     def __init__(self, node: Node, market: MarketState) -> None:
         self._node = node
@@ -82,21 +82,21 @@ class Offers:
         self._unposted: FairShareCache[NodeId, Digest, Unposted] = FairShareCache(WAITING_MAX)
         self._named = FIFOCache[Digest, None](WAITING_MAX)
         self._asked: dict[tuple[NodeId, Digest], Asked] = {}
-        """By provider too, because a card may name the offer of a rival."""
+        """The pending requests. The key includes the provider, because a card may list a rival's offer."""
         self._presumed_ms: dict[NodeId, int] = {}
-        """When an offer of each provider was last saved without the ledger's word."""
+        """When an offer of each provider was last saved without the ledger's confirmation."""
         self._followed: dict[NodeId, Digest | None] = {}
-        """With the digest that each has last answered. Those who were found last are at the end."""
+        """The followed providers, most recently found last, each with the offer digest from its last card."""
         self._unanswered_ms: Millis | None = None
         self._used_ms = node.now()
         self._is_due = False
 
     def __len__(self) -> int:
-        """How many offers the ledger has not listed yet."""
+        """Return the number of offers that the ledger has not listed yet."""
         return len(self._unposted)
 
     def ask_soon(self) -> None:
-        """Asks the ledger for the valid offers in the next turn."""
+        """Request the valid offers from the ledger in the next turn."""
         if not self._is_due:
             self._is_due = True
             self._node.put(lambda turn: self._ask(b"", turn))
@@ -118,7 +118,7 @@ class Offers:
 
     @property
     def unanswered_ms(self) -> int:
-        """For how long the ledger has not responded to the requests for its list of offers."""
+        """The time for which the ledger has left the requests for its list of offers unanswered."""
         return 0 if self._unanswered_ms is None else self._node.now() - self._unanswered_ms
 
     def restore(self) -> None:
@@ -127,13 +127,13 @@ class Offers:
             self._follow([(signed.signer, None)])
         self.ask_soon()
 
-    # Whom the node follows
+    # Followed providers
 
     def follows(self, provider: NodeId) -> bool:
         return provider in self._followed
 
     def follow(self, providers: Iterable[NodeId]) -> None:
-        """For providers that a job or the ledger names."""
+        """Start following providers that a job or the ledger refers to."""
         if fresh := [(provider, None) for provider in providers if provider not in self._followed]:
             self._follow(fresh)
             self.ask_soon()
@@ -148,7 +148,7 @@ class Offers:
             self._presumed_ms.pop(provider, None)
 
     def found(self, replies: Sequence[DiscoveryReply]) -> None:
-        """Takes answers from the mesh, and asks for the offers that are new."""
+        """Follow the providers that replied to a discovery query, and request their new offers."""
         cards = [(one.node, offer_on(one.data)) for one in replies if is_promising(one.data, Wanted(ANY))]
         self._follow(cards)
         for reply in replies:
@@ -166,11 +166,11 @@ class Offers:
         self.ask_soon()
 
     def is_settled(self, reply: DiscoveryReply) -> bool:
-        """Whether the offer of this answer can be matched."""
+        """Return whether the offer in this reply is ready to be matched."""
         return self._market.is_usable(offer_on(reply.data))
 
     def used(self) -> None:
-        """A job needs the offers."""
+        """Record that a job needs the offers, and refresh them if the node was idle."""
         was_idle, self._used_ms = self._is_idle, self._node.now()
         if was_idle:
             self.ask_soon()
@@ -182,12 +182,12 @@ class Offers:
     # Offers
 
     def kept(self, offer: Digest) -> Signed | None:
-        """A saved offer. It was valid once, but may have expired long ago."""
+        """Load a stored offer. It may have expired long ago."""
         row = self._node.ports.store.load("offer", offer) or self._node.ports.store.load(ANSWER_ROWS, offer)
         return unpack(row, Signed) if row else None
 
     def keep_for_job(self, roster: Roster | None) -> None:
-        """Keeps the offers of a roster until the receipt of its job needs them. Some may not have come yet."""
+        """Keep a roster's offers for the job's receipt. This also applies to offers that arrive later."""
         for key in (entry.offer for entry in roster.entries) if roster else ():
             if key not in self._named:
                 self._named[key] = None
@@ -198,13 +198,13 @@ class Offers:
         self._node.expiry_index.use((("offer", key), *self._node.evidence.things((signed,))), days)
 
     def heard(self, message: Message, turn: Turn) -> None:
-        """Handles an offer from a provider. Raises BadSeal if its seal key cannot be used."""
+        """Handle an offer from a provider. Raise BadSeal if its seal key is invalid."""
         offer, key = decode(message.body, Offer), body_digest("offer", message.body)
         if offer.provider != message.sender or offer.network != self._node.network or self._market.knows(key):
             return
         check_seal_public(offer.seal_key)
         if self._unposted.get(key) is None:
-            if not self._unposted:  # so that a job right after a join finds the newcomer
+            if not self._unposted:  # so that a job finds a provider that has only just joined
                 self.ask_soon()
             stamp = self._node.stamps.get(message.evidence.stamp)
             self._unposted.put(message.sender, key, Unposted(message.evidence, offer, stamp, self._node.now()))
@@ -212,7 +212,7 @@ class Offers:
             self._save(key, turn)
 
     def standing(self, message: Message, turn: Turn) -> None:
-        """Handles the ledger's list of valid offers."""
+        """Handle the ledger's list of valid offers."""
         if self._market.standing(message.sender, message.body):
             self._unanswered_ms = None
         now = self._node.now()
@@ -258,7 +258,7 @@ class Offers:
             self._market.presume(provider, key, member.operator, member.neighbourhood)
 
     def _pause_ms(self) -> int:
-        """How soon to ask the ledger for the valid offers again."""
+        """Return the delay until the next request for the ledger's valid offers."""
         just = self._node.now() - JUST_MS
         if any(waiting.came_ms > just for _, waiting in self._unposted.items()):
             return ASK_SOON_MS

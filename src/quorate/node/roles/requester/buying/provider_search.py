@@ -1,7 +1,7 @@
-"""Asks the mesh for providers, and passes those that answer to `Offers` (docs/adr/market.md).
+"""Queries the mesh for providers, and passes their replies to `Offers` (docs/adr/market.md).
 
-In a small network one question reaches everybody. In a large one each need has its search, which goes from ring to
-ring until enough offers fit. A search that found too few is repeated when it is next needed, after a growing pause.
+In a small network one query reaches all nodes. In a large one each requirement has its own search, which widens ring by
+ring until enough offers fit. A search that found too few is repeated on demand, after a growing pause.
 """
 
 from __future__ import annotations
@@ -30,27 +30,27 @@ from quorate.node.roles.requester.buying.offers import Offers
 
 AGAIN_MS_MIN, AGAIN_MS_MAX = 250, 30_000
 RECOUNT_MS = 1_000
-"""How long enough offers count as enough. Providers go, and jobs of one kind differ in what they need."""
+"""How long a sufficient count of offers is cached. Providers leave, and similar jobs differ in their needs."""
 RENEW_MS = 600_000
-"""After this time a search is made even if enough is known, so that newcomers get work."""
+"""After this time a search runs even if enough offers are known, so that new providers get work."""
 LOOK_MS, CALL_EVERY_MS = 5_000, 60_000
 CALLS_A_SECOND_MAX = 8
-"""Any member can make a node ask everybody, by greeting it."""
+"""The rate limit for broadcast queries, which any member can trigger by sending a Hello."""
 PAUSE_MS_PER_MEMBER = 30
 UNPAUSED_MEMBERS_MAX = 16
-"""Among more members, such questions are spaced out, because dozens greet the node at the end of a partition."""
+"""With more members, broadcast queries are spaced out, because dozens send a Hello when a partition ends."""
 ARRIVE_MS, ARRIVE_LOOK_S = 1_500, 0.005
 SEARCHES_MAX = 256
 RUNNING_MAX = 8
 TAKEN_MAX = KNOWN_MAX // 2
-"""One search fetches no more offers, so that it pushes out none of its own."""
+"""The maximum number of offers that one search fetches, so that it does not evict its own results."""
 SPARES_MAX = TAKEN_MAX // 2
-"""A search whose spare answers all fail can still fetch as many others."""
+"""The limit on spare replies. If they all fail, a search can still fetch as many other offers."""
 
 
 @dataclass
 class _Search:
-    """`is_rare`: last time everybody was asked and few answered, so one question will do."""
+    """The state of a search. `is_rare` means that few nodes replied last time, so one broad query is enough."""
 
     again_ms: int = 0
     renew_ms: int = 0
@@ -61,7 +61,7 @@ class _Search:
 
 
 class Finder:
-    """`region` is what this node's operator has stated, or empty."""
+    """Searches for providers. `region` is the region that this node's operator has declared, or ""."""
 
     def __init__(self, node: Node, market: MarketState, offers: Offers, region: str) -> None:
         self._node = node
@@ -71,7 +71,7 @@ class Finder:
         self._searches = LRUCache[Wanted, _Search](SEARCHES_MAX)
         self._running: set[Wanted] = set()
         self._spares: list[DiscoveryReply] = []
-        """The answers that the last search for any provider did not need, nearest first."""
+        """The unused replies of the last unfiltered search, nearest first."""
         self._spares_until_ms = 0
         self._next_search = node.alarm("finder", self._search_again)
         self._call_ms = 0
@@ -79,14 +79,14 @@ class Finder:
         self._is_due = False
 
     def search_soon(self) -> None:
-        """A provider may have come."""
+        """Schedule a search for the next turn, because a provider may have joined."""
         self._call_ms = 0
         if not self._is_due:
             self._is_due = True
             self._node.put(partial(self._search_again, b""))
 
     def greeted(self, message: Message, turn: Turn) -> None:
-        """A provider that has just learned of this node did not answer its last question."""
+        """Search again on a Hello from a provider without a known offer, since it has missed the last query."""
         if not self._market.has_offer(message.sender, Millis(0)) and "provider" in decode(message.body, Hello).role:
             self.search_soon()
 
@@ -113,19 +113,19 @@ class Finder:
     async def _call_everybody(self) -> None:
         await self._node.discovery.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
 
-    # Needs
+    # Searching on demand
 
     def is_looking(self, core: JobCore) -> bool:
-        """Looks for providers of this job if too few are known. Says whether the job should wait for them."""
+        """Start a search if too few providers fit this job. Return whether the job should wait for the search."""
         return self._for_job(core) is not None
 
     async def find(self, core: JobCore) -> None:
-        """Like `is_looking`, and waits."""
+        """Do the same as `is_looking`, and wait for the search if the job should."""
         if search := self._for_job(core):
             await search.ended.wait()
 
     async def survey(self, wanted: Wanted) -> None:
-        """Looks for those who answer `wanted`, and waits."""
+        """Search for providers that satisfy `wanted`, and wait until the search ends."""
         if not self._node.contacts.is_large:
             return
         self._offers.used()
@@ -169,7 +169,7 @@ class Finder:
             search.pause_ms = min(2 * search.pause_ms, AGAIN_MS_MAX) if lacking() else AGAIN_MS_MIN
             if lacking() < WANTED:
                 search.again_ms = self._node.now() + search.pause_ms
-            else:  # nobody can do it, and a question that nobody answers is cheap
+            else:  # no provider fits, and a query without replies is cheap
                 search.again_ms = self._node.now() + min(search.pause_ms, RECOUNT_MS)
         finally:
             self._running.discard(wanted)
@@ -177,9 +177,9 @@ class Finder:
             search.ended.set()
 
     async def _search(self, wanted: Wanted, search: _Search, lacking: Callable[[], int]) -> None:
-        """Gathers three answers for each two offers that it lacks, and fetches those of the nearest."""
+        """Collect three replies for every two missing offers, and fetch the offers of the nearest providers."""
         need = lacking() or WANTED
-        # A question reaches a sixteenth of all providers, which is too much for replacing a few.
+        # A query reaches a sixteenth of all providers. To replace only a few, use the spare replies first.
         waiting = self._list_spares(wanted) if need < WANTED and not search.is_rare else []
         answered = {reply.node for reply in waiting}
         last: list[DiscoveryReply] = []
@@ -208,12 +208,12 @@ class Finder:
         if wanted == Wanted(ANY) and last:
             self._spares = waiting[:SPARES_MAX]
             self._spares_until_ms = self._node.now() + RENEW_MS
-        # Silence may only mean that the mesh is not up yet, and then the next question would reach everybody.
+        # No replies may just mean that the mesh is not up yet, so they do not justify a query to all nodes.
         search.is_rare = wanted.subject != ANY and not next(questions, "") and 0 < len(answered) <= 2 * WANTED
 
     def _list_spares(self, wanted: Wanted) -> list[DiscoveryReply]:
-        """Return the spare answers that may fit. Nobody was asked for this subject, so the card must show it."""
-        if self._node.now() >= self._spares_until_ms:  # or newcomers would wait until all spares are used
+        """Return the spare replies that may fit. Their query was unfiltered, so each card must list the subject."""
+        if self._node.now() >= self._spares_until_ms:  # or new providers would wait until all spares are used
             return []
         shown = wanted._replace(needs=(wanted.subject, *wanted.needs))
         peers = self._node.peers()
@@ -227,7 +227,7 @@ class Finder:
         return offer_search.patterns(wanted.subject, rings, self._node.ports.entropy.draw(1)[0], answers)
 
     async def _arrival(self, replies: list[DiscoveryReply]) -> None:
-        """Waits for the offers and for the ledger's word on them. It gives up on those that do not come."""
+        """Wait up to `ARRIVE_MS` until the offers of these replies have arrived and the ledger has confirmed them."""
         until = self._node.now() + ARRIVE_MS
         while not all(map(self._offers.is_settled, replies)) and self._node.now() < until:
             await asyncio.sleep(ARRIVE_LOOK_S)

@@ -1,8 +1,8 @@
-"""A buyer's reservations: asks for machines, books them, and pays each minute through a channel (docs/adr/market.md).
+"""A buyer's reservations: requests and books machines, and pays each minute through a channel (docs/adr/market.md).
 
-    offered ──the user's channel──▶ booking ──the provider has the first payment──▶ kept ──▶ ended: the channel closes
-
-The channel's sum says how many minutes are paid. So a restarted node pays no minute twice.
+A reservation is `offered` until the user gives a channel, `booking` until the provider has the first payment, `kept`
+while the machines are held, and then `ended`, which closes the channel. The channel's total determines how many minutes
+are paid, so a restarted node pays no minute twice.
 """
 
 from __future__ import annotations
@@ -65,12 +65,12 @@ class Reservation(msgspec.Struct, frozen=True):
 
     @property
     def all_machines_micro(self) -> int:
-        """The price of a minute."""
+        """The price per minute for all reserved machines together."""
         return self.offer.hold.machines * self.offer.prices.per_minute_micro
 
 
 class ReservationHandler:
-    """`live` has those that have not ended."""
+    """Books and pays reservations. `live` holds the reservations that have not ended."""
 
     def __init__(
         self, node: Node, channels: ChannelSide, market: MarketState, finder: Finder, offers: Offers, asks: Asks
@@ -98,7 +98,7 @@ class ReservationHandler:
         return any(one.channel == channel for one in self.live.values())
 
     def provider_of(self, core: JobCore) -> NodeId | None:
-        """Who keeps the machines that this job names."""
+        """Return the provider that holds the reserved machines that this job asks for, or None."""
         for one in self.live.values():
             channel = self._channels.machines.live.get(one.channel or b"")
             is_own = channel is not None and channel.opened.payer == core.requester
@@ -106,10 +106,10 @@ class ReservationHandler:
                 return one.offer.provider
         return None
 
-    # Asking
+    # Requesting offers
 
     async def offer(self, wish: ReservationWish) -> ReservationView:
-        """The cheapest offer. It holds for a minute. Raises ReservationInPast, AboveCapacity or NoDeal."""
+        """Return the cheapest offer, valid for a minute. Raise ReservationInPast, AboveCapacity or NoDeal."""
         node, now_ms = self._node, self._node.ports.clock.now_ms()
         hold = Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines)
         reservations.require_bookable(hold, now_ms)
@@ -135,13 +135,13 @@ class ReservationHandler:
                     self._news.clear()
                     await self._news.wait()
 
-    # The user
+    # User requests
 
     async def book(self, key: Digest, channel: Digest) -> ReservationView:
-        """Returns once the provider keeps the machines. The same order again changes nothing."""
+        """Book an offer, and wait until the provider holds the machines. Repeating the call changes nothing."""
         await in_turn(self._node.put, lambda turn: self._begin(key, channel, turn))
         await self._until(lambda: key not in self.live or self.live[key].stage == "kept", 2 * BOOKING_MS / 1000)
-        await in_turn(self._node.put, lambda turn: None)  # so that the answer is on disk
+        await in_turn(self._node.put, lambda turn: None)  # wait until the state is on disk
         one = self._saved()[key]
         if one.stage != "kept":
             raise _no_offer(one.offer.hold, [one.why_ended])
@@ -170,7 +170,7 @@ class ReservationHandler:
         self._alarm.set(self._node.now())
 
     async def end(self, name: str) -> ReservationView:
-        """What is paid stays paid."""
+        """End the reservation whose id starts with `name`. Payments are not refunded."""
         found = [key for key in self._saved() if key.hex().startswith(name)]
         if len(found) != 1:
             what = f"{len(found)} reservations have an id that begins with {name[:64]!a}"
@@ -198,7 +198,7 @@ class ReservationHandler:
             why_ended=one.why_ended,
         )
 
-    # Keeping and paying
+    # Renewal and payment
 
     def _save(self, key: bytes, one: Reservation, turn: Turn) -> None:
         turn.save(ROWS, key, pack(one))
@@ -266,8 +266,10 @@ def _no_offer(hold: Hold, refusals: list[str]) -> Exception:
 def sellers(
     core: JobCore, listings: tuple[Listing, ...], reservations: ReservationHandler, friends: Collection[NodeId]
 ) -> tuple[Listing, ...] | Unmatched:
-    """Says whom a job asks if only some providers can sell it: the one with its reserved machines, or friends.
-    `friends` have said that this node is their friend. Until one has, a job asks everybody."""
+    """Narrow the listings for a job that buys from the provider of its reservation, or from friends.
+
+    `friends` are the nodes that count this node as a friend. If none of them is listed, all listings are returned.
+    """
     way = core.buy.way if core.buy else ""
     if way == "friend":
         return tuple(one for one in listings if one.offer.provider in friends) or listings
