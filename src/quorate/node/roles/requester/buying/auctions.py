@@ -43,7 +43,7 @@ class Auctions:
         """Return the matching open auctions by closing time. `wanted.regions` selects the regions of the buyers."""
         discovery = self._node.discovery
         answers = await asyncio.gather(*(discovery.ask(ring.pattern(AUCTION)) for ring in rings(wanted, "", "")))
-        asks = [ask for replies in answers for reply in replies[:LISTED_MAX] for ask in self._asks_in(reply)]
+        asks = [ask for replies in answers for reply in replies[:LISTED_MAX] for ask in self._decode_asks(reply)]
         asks += self._published() if not wanted.regions or self._region in wanted.regions else ()
         now_ms = self._node.ports.clock.now_ms()
         found = {
@@ -62,7 +62,7 @@ class Auctions:
         }
         return tuple(sorted(found, key=lambda one: (one.closes_in_ms, one.ask))[:LISTED_MAX])
 
-    def _asks_in(self, reply: DiscoveryReply) -> list[Ask]:
+    def _decode_asks(self, reply: DiscoveryReply) -> list[Ask]:
         asks, data = list[Ask](), reply.data
         with contextlib.suppress(QuorateError):
             while data and len(asks) < SHOWN_MAX:

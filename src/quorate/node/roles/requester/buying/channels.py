@@ -63,10 +63,10 @@ class PayerChannels(ChannelSide):
         self._unsigned: dict[bytes, bool] = {}
         self._terms: dict[bytes, tuple[bytes, bytes]] = {}
         """The channel id and agreement id of each running job."""
-        self._resting: dict[bytes, int] = {}
+        self._paused_until: dict[bytes, int] = {}
         self.is_taken: Callable[[bytes], bool] = lambda channel: False
         """Tests whether a channel pays for a reservation, in which case jobs cannot use it."""
-        node.read(AskVoucher, self._reminded)
+        node.read(AskVoucher, self._on_voucher_request)
 
     def of(self, core: JobCore) -> list[ChannelState]:
         """Return the open channels that could pay for this job. Only those of its own requester qualify."""
@@ -106,8 +106,8 @@ class PayerChannels(ChannelSide):
         needy = [core for core in cores if not self.of(core)] if halt else []
         if halt and any(method_of(core.proof).places > 1 for core in needy):
             fix = f"{halt.fix}; only a job of one provider can go through a channel meanwhile"
-            said = f"a quorum needs the ledger to draw its providers, but {halt.message}"
-            raise LedgerHalted(said, field=halt.field, limit=halt.limit, fix=fix)
+            message = f"a quorum needs the ledger to draw its providers, but {halt.message}"
+            raise LedgerHalted(message, field=halt.field, limit=halt.limit, fix=fix)
         if halt and needy and self.node.validator_history.has_validators:
             raise halt
 
@@ -118,11 +118,11 @@ class PayerChannels(ChannelSide):
         now = self.node.now()
         usable = (one for one in self.of(state.value.core) if one.opened.channel not in state.passed)
         is_full = False
-        for own, listing in self._ranked(state, usable):
-            found = self._terms_with(state, listing)
-            if found is None or (most_micro := spend_at_most(found.agreement)) > own.left_micro:
+        for own, listing in self._rank_channels(state, usable):
+            found = self._match_payee(state, listing)
+            if found is None or (max_micro := spend_at_most(found.agreement)) > own.left_micro:
                 continue
-            if most_micro <= own.left_micro - sum(self.jobs.get(own.opened.channel, {}).values()):
+            if max_micro <= own.left_micro - sum(self.jobs.get(own.opened.channel, {}).values()):
                 terms = msgspec.structs.replace(found.agreement, channel=own.opened.channel)
                 return Matched(terms, found.roster, offer=listing.offer)
             is_full = True
@@ -132,11 +132,11 @@ class PayerChannels(ChannelSide):
             return Unmatched("MatchTimeout", "what is left in the channel is held for other jobs")
         if self.of(state.value.core) and self.halt():
             left = max(one.left_micro for one in self.of(state.value.core))
-            said = f"no open channel can pay for this job (the largest has {left:,} left; a lower budget may fit)"
-            return Unmatched("MatchTimeout", f"{said}, and the ledger cannot be reached; fix: {LEDGER_FIX}")
+            message = f"no open channel can pay for this job (the largest has {left:,} left; a lower budget may fit)"
+            return Unmatched("MatchTimeout", f"{message}, and the ledger cannot be reached; fix: {LEDGER_FIX}")
         return None
 
-    def _ranked(self, state: JobState, usable: Iterable[ChannelState]) -> list[tuple[ChannelState, Listing]]:
+    def _rank_channels(self, state: JobState, usable: Iterable[ChannelState]) -> list[tuple[ChannelState, Listing]]:
         """Rank the channels: payees that are not overpriced first, then by local reputation, then by jobs per slot."""
         experience = self._market.experience(state.value.core)
         now = self.node.now()
@@ -147,7 +147,7 @@ class PayerChannels(ChannelSide):
             factor = min(factors.get(listing.offer.provider, FULL_PPM), DEAR_BELOW_PPM)
             return -factor, -score, len(self.jobs.get(key, ())) / max(1, listing.offer.slots), key
 
-        rested = (one for one in usable if now >= self._resting.get(one.opened.channel, 0) or self.halt())
+        rested = (one for one in usable if now >= self._paused_until.get(one.opened.channel, 0) or self.halt())
         listed = ((one, listing) for one in rested if (listing := self._listing(one.opened.payee)))
         pairs = [pair for pair in listed if experience(pair[1].operator) >= GATE]
         factors = self._compare_prices(state.value, [listing for _, listing in pairs]) if len(pairs) > 1 else {}
@@ -170,19 +170,19 @@ class PayerChannels(ChannelSide):
             return None
         return Listing(key, offer, self._market.signed_offer(key), member.operator, member.neighbourhood)
 
-    def _terms_with(self, state: JobState, listing: Listing) -> Match | None:
+    def _match_payee(self, state: JobState, listing: Listing) -> Match | None:
         node, payee = self.node, listing.offer.provider
         published, keys = self._market.about(payee)[1], node.envelope_codec.directory.get(payee)
         reputation = {payee: node.genesis.reputation_gate if published is None else published}
         scores = Scores(reputation, {}, {payee: keys.suite} if keys else {}, node.presence.absence)
         now_ms = node.ports.clock.now_ms()
-        asked = MatchRequest(
+        request = MatchRequest(
             state.value, state.job_id, node.genesis, node.network, node.node_id, state.audit_seed, now_ms
         )
         # Check the policies without the operator: a channel does not prove it, so the client would withhold the key.
         if self._market.refused(state.value.core, [listing._replace(operator="")]):
             return None
-        found = match(asked, [listing], scores)
+        found = match(request, [listing], scores)
         return found if isinstance(found, Match) else None
 
     # Jobs
@@ -190,18 +190,18 @@ class PayerChannels(ChannelSide):
     def changed(self, state: JobState, turn: Turn) -> bytes:
         """Hold or release a job's money in its channel. Return the id of the released agreement, or b"" if none."""
         before = self._terms.get(state.job_id)
-        is_on = state.offer is not None and state.stage != "done"
-        if is_on and before is None:
+        is_active = state.offer is not None and state.stage != "done"
+        if is_active and before is None:
             turn.put(self._terms, state.job_id, (state.terms.channel, state.agreement_id))
             self.hold(state.terms.channel, state.agreement_id, spend_at_most(state.terms), turn)
-        if is_on or before is None:
+        if is_active or before is None:
             return b""
         turn.drop(self._terms, state.job_id)
         self.release(*before, turn)
         if state.stage == "matching" or (state.rounds and state.current.slots[0].gone):
             now = self.node.now()
-            self._resting = {key: until for key, until in self._resting.items() if until > now}
-            self._resting[before[0]] = now + REST_MS
+            self._paused_until = {key: until for key, until in self._paused_until.items() if until > now}
+            self._paused_until[before[0]] = now + REST_MS
         return before[1]
 
     def carry_out(self, state: JobState, effect: Cover | Bill, turn: Turn) -> None:
@@ -218,9 +218,9 @@ class PayerChannels(ChannelSide):
         states = [state for state in waiting if state and state.stage == "escrow"]
         self._unsigned = {}
         for state, signed in zip(states, self.node.envelope_codec.sign([state.terms for state in states]), strict=True):
-            self.node.attempt(state.job_id, partial(self._covered, state, signed), turn)
+            self.node.attempt(state.job_id, partial(self._report_covered, state, signed), turn)
 
-    def _covered(self, state: JobState, signed: Signed, turn: Turn) -> None:
+    def _report_covered(self, state: JobState, signed: Signed, turn: Turn) -> None:
         own = self.machines.get(state.terms.channel)
         assert own is not None
         assert own.proof is not None
@@ -239,7 +239,7 @@ class PayerChannels(ChannelSide):
             state.job_id, Paid(voucher_of(after, state.agreement_id, after.paid_micro - before.paid_micro)), turn
         )
 
-    def _reminded(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskVoucher)
-        if (own := self.machines.live.get(ask.channel)) and own.opened.payee == message.sender:
-            self.machines.step(ask.channel, ask, turn)
+    def _on_voucher_request(self, message: Message, turn: Turn) -> None:
+        request = decode(message.body, AskVoucher)
+        if (own := self.machines.live.get(request.channel)) and own.opened.payee == message.sender:
+            self.machines.step(request.channel, request, turn)

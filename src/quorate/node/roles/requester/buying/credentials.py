@@ -30,7 +30,7 @@ KEPT_MAX = 2 * CREDENTIALS_MAX
 JUDGED_MS = 60_000
 
 
-class _Judged(NamedTuple):
+class _CachedClaims(NamedTuple):
     about: tuple[object, ...]
     from_ms: int
     until_ms: int
@@ -43,16 +43,16 @@ class Presentations:
         self._node = node
         self._texts: dict[NodeId, dict[Digest, str]] = {}
         self._wanted: dict[NodeId, tuple[Digest, ...]] = {}
-        self._judged: dict[NodeId, _Judged] = {}
-        self._places = asyncio.Semaphore(AT_ONCE)
+        self._claims_cache: dict[NodeId, _CachedClaims] = {}
+        self._semaphore = asyncio.Semaphore(AT_ONCE)
 
     def fetch(self, offer: Offer) -> None:
         """Start downloading the offer's missing presentations, with at most one task per provider."""
-        provider, is_asked = offer.provider, offer.provider in self._wanted
+        provider, is_fetching = offer.provider, offer.provider in self._wanted
         is_missing = not self._texts.get(provider, {}).keys() >= set(offer.credentials)
-        if is_missing and (is_asked or len(self._wanted) < KNOWN_MAX):
+        if is_missing and (is_fetching or len(self._wanted) < KNOWN_MAX):
             self._wanted[provider] = offer.credentials
-            if not is_asked:
+            if not is_fetching:
                 self._node.spawn(self._fetch_all(provider))
 
     async def _fetch_all(self, provider: NodeId) -> None:
@@ -70,7 +70,7 @@ class Presentations:
     async def _fetch_one(self, provider: NodeId, digest: Digest) -> None:
         data = None
         with suppress(QuorateError):
-            async with self._places:
+            async with self._semaphore:
                 if provider == self._node.node_id:
                     data = await self._node.ports.blobs.read_range(digest, 0, CREDENTIAL_BYTES_MAX)
                 else:
@@ -80,10 +80,10 @@ class Presentations:
         texts = self._texts.pop(provider, {}) | {digest: data.decode("ascii", "replace")}
         wanted_last = sorted(texts.items(), key=lambda pair: pair[0] in self._wanted[provider])
         self._texts[provider] = dict(wanted_last[-KEPT_MAX:])
-        self._judged.pop(provider, None)
+        self._claims_cache.pop(provider, None)
         if len(self._texts) > KNOWN_MAX:
             del self._texts[oldest := next(iter(self._texts))]
-            self._judged.pop(oldest, None)
+            self._claims_cache.pop(oldest, None)
 
     def of(self, offer: Offer) -> list[str]:
         texts = self._texts.get(offer.provider, {})
@@ -97,7 +97,7 @@ class Presentations:
         return lambda offer: self._claims(offer, trust, named, now_ms) if offer.credentials and named else {}
 
     def _claims(self, offer: Offer, trust: TrustFiles, issuers: frozenset[str], now_ms: int) -> IssuersClaims:
-        about, known = (offer.credentials, trust, issuers), self._judged.get(offer.provider)
+        about, known = (offer.credentials, trust, issuers), self._claims_cache.get(offer.provider)
         if known and known.about == about and known.from_ms <= now_ms < known.until_ms:
             return known.claims
         held = holding(texts := self.of(offer), did_of(offer.provider), trust, issuers, now_ms).values()
@@ -106,5 +106,5 @@ class Presentations:
             self.fetch(offer)
         else:
             until_ms = min([now_ms + JUDGED_MS, *(one.expires_ms for one in held)])
-            self._judged[offer.provider] = _Judged(about, now_ms, until_ms, claims)
+            self._claims_cache[offer.provider] = _CachedClaims(about, now_ms, until_ms, claims)
         return claims

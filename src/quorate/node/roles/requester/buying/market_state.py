@@ -56,7 +56,9 @@ class LoadBalancer:
         if not may_prefer_idle_providers(state.value.core):
             return found
         if now_ms >= self._counted_ms + COUNT_EVERY_MS or self._places.total() <= FEW_PLACES:
-            self._places = Counter(member for other in jobs if other is not state for member in _members(other))
+            self._places = Counter(
+                member for other in jobs if other is not state for member in _list_busy_members(other)
+            )
             self._counted_ms = now_ms
         return spread(found, self._places, self._offer_of, state.audit_seed)
 
@@ -66,7 +68,7 @@ class LoadBalancer:
         return listing.offer
 
 
-def _members(state: JobState) -> Iterable[NodeId]:
+def _list_busy_members(state: JobState) -> Iterable[NodeId]:
     if state.stage == "round":
         return (slot.member for slot in state.current.live if slot.commit is None)
     return expected_members(state.roster) if state.roster and state.stage in ("escrow", "wraps") else ()
@@ -101,15 +103,15 @@ class MarketState:
         self._presumed: dict[Digest, tuple[str, str]] = {}
         self.answer_ms: dict[NodeId, int] = {}
         """Each provider's response time to a discovery query on the mesh."""
-        self._weighed = Scores({}, {})
-        self._weighed_ms = Millis(0)
+        self._cached_scores = Scores({}, {})
+        self._scored_ms = Millis(0)
         self.height = 0
         self.has_heard = False
         self.absence: Callable[[NodeId], str] = lambda provider: ""
         """Returns why a provider is unreachable, or "" if it is reachable."""
         self.experience: Callable[[JobCore], Callable[[str], int]] = lambda core: lambda operator: STRANGER
         self.protocol: Callable[[], int] = lambda: OLDEST
-        self.refused = self._weighed.refused
+        self.refused = self._cached_scores.refused
         self.is_withdrawing: Callable[[NodeId], bool] = lambda provider: False
         self.on_offer: Callable[[Offer], None] = lambda offer: None
 
@@ -171,15 +173,15 @@ class MarketState:
         """Apply the ledger's list of valid offers. Return False, and ignore it, if the sender is not the ledger."""
         if not self._is_ledger(sender):
             return False
-        answer = decode(body, Standing)
-        if answer.network == self._network and answer.height >= self.height:
-            self.height = answer.height
+        response = decode(body, Standing)
+        if response.network == self._network and response.height >= self.height:
+            self.height = response.height
             self.has_heard = True
             self._presumed = {}
-            self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in answer.entries}
-            self._free_stakes = {entry.provider: entry.free_stake_micro for entry in answer.entries}
-            self._promised_by = {entry.offer: entry.provider for entry in answer.entries}
-            self._reputation = {entry.provider: entry.reputation for entry in answer.entries}
+            self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in response.entries}
+            self._free_stakes = {entry.provider: entry.free_stake_micro for entry in response.entries}
+            self._promised_by = {entry.offer: entry.provider for entry in response.entries}
+            self._reputation = {entry.provider: entry.reputation for entry in response.entries}
         return True
 
     def about(self, provider: NodeId) -> tuple[Offer | None, int | None]:
@@ -207,8 +209,8 @@ class MarketState:
 
     def seats_free(self, core: JobCore, now_ms: Millis) -> int:
         """Return how many more suitable offers the roster of such a job has room for."""
-        asked = self._request(_as_if(core), JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)
-        return seats_free(asked, self._live(now_ms), self._scores({}, ()))
+        request = self._request(_placeholder_job(core), JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)
+        return seats_free(request, self._live(now_ms), self._scores({}, ()))
 
     def match(
         self, state: JobState, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
@@ -217,7 +219,7 @@ class MarketState:
         found = match(
             self._request(state.value, state.job_id, state.audit_seed, now_ms)._replace(panel=panel),
             self._live(now_ms),
-            self._weights(jobs, now_ms),
+            self._get_scores(jobs, now_ms),
         )
         removed = tuple(build_removal_note(removal, now_ms) for removal in found.removed)
         if isinstance(found, Match):
@@ -230,18 +232,18 @@ class MarketState:
     ) -> tuple[MatchRequest, tuple[Listing, ...], Scores]:
         """Return the match request, listings and scores for a job that requests its own offers."""
         request = self._request(state.value, state.job_id, state.audit_seed, now_ms)
-        return request, self._live(now_ms), self._weights(jobs, now_ms)
+        return request, self._live(now_ms), self._get_scores(jobs, now_ms)
 
     def quote(
         self, request: QuoteRequest, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
     ) -> Quote:
         """Quote a job's price, odds and privacy as if it were matched now. Raise AboveCap above a network limit."""
-        job = _as_if(request.core, request.input_bytes)
+        job = _placeholder_job(request.core, request.input_bytes)
         check_caps(job, self._genesis)
         require_compatible_options(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
         listings = reprice_listings(job.core, self._live(now_ms))
-        found = foreseen(asked, listings, self._weights(jobs, now_ms))
+        found = foreseen(asked, listings, self._get_scores(jobs, now_ms))
         offers = {listing.offer.provider: listing.offer for listing in listings}
         return build_quote(asked, found, offers, request.colluders_per_mille, request.program)
 
@@ -251,8 +253,10 @@ class MarketState:
         """Return the agreement that a job would get now, or None. Raise the same errors as `quote`."""
         check_caps(job, self._genesis)
         require_compatible_options(job.core)
-        asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
-        found = match(asked, self._live(now_ms), self._weights(jobs, now_ms))
+        request = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(
+            panel=panel
+        )
+        found = match(request, self._live(now_ms), self._get_scores(jobs, now_ms))
         return found.agreement if isinstance(found, Match) else None
 
     def _request(self, job: Job, job_id: JobId, seed: Digest, now_ms: Millis) -> MatchRequest:
@@ -271,14 +275,14 @@ class MarketState:
         listed = self._book.live(now_ms, self._standing | self._presumed if self._presumed else self._standing)
         return tuple(one for one in listed if not self.is_withdrawing(one.offer.provider))
 
-    def _weights(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:
+    def _get_scores(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:
         """Return the providers' scores. They are cached briefly, so that jobs that arrive together share a roster."""
-        is_new = self._weighed.reputation.keys() != self._reputation.keys()
-        if now_ms >= self._weighed_ms + WEIGH_EVERY_MS or is_new:
+        is_new = self._cached_scores.reputation.keys() != self._reputation.keys()
+        if now_ms >= self._scored_ms + WEIGH_EVERY_MS or is_new:
             unheard = sorted(self._reputation.keys() - {one.offer.provider for one in self._live(now_ms)})
-            self._weighed = self._scores(self._loads(jobs), unheard)
-            self._weighed_ms = now_ms
-        return self._weighed
+            self._cached_scores = self._scores(self._loads(jobs), unheard)
+            self._scored_ms = now_ms
+        return self._cached_scores
 
     def _scores(self, loads: Mapping[NodeId, int], unheard: Sequence[NodeId]) -> Scores:
         known = Scores(self._reputation, loads, self._suites(), self.absence, unheard, self.answer_ms, self.experience)
@@ -302,7 +306,7 @@ class MarketState:
         return loads
 
 
-def _as_if(core: JobCore, input_bytes: int = 0) -> Job:
+def _placeholder_job(core: JobCore, input_bytes: int = 0) -> Job:
     """Return a placeholder job with this core and no input, which is enough for a quote."""
     filled = bytes(32) if core.result_key else b""
     return Job(

@@ -78,7 +78,7 @@ class Offers:
     def __init__(self, node: Node, market: MarketState) -> None:
         self._node = node
         self._market = market
-        self._again = node.alarm("standing", self._ask)
+        self._poll_alarm = node.alarm("standing", self._ask)
         self._unposted: FairShareCache[NodeId, Digest, Unposted] = FairShareCache(WAITING_MAX)
         self._named = FIFOCache[Digest, None](WAITING_MAX)
         self._asked: dict[tuple[NodeId, Digest], Asked] = {}
@@ -108,7 +108,7 @@ class Offers:
             self._follow((one.account, None) for one in members if one.account not in self._followed)
         turn.send(node.ports.chain.address, self._market.question(self._followed), after_save=False)
         self._unanswered_ms = self._unanswered_ms or node.now()
-        self._again.set(Millis(node.now() + self._pause_ms()))
+        self._poll_alarm.set(Millis(node.now() + self._pause_ms()))
         if self.is_ledger_silent:
             self._presume(turn)
 
@@ -162,7 +162,7 @@ class Offers:
             asked = self._asked.get((provider, key))
             is_on_its_way = asked and self._node.now() < asked.sent_ms + ASK_SOON_MS
             if not (self._market.knows(key) or self._unposted.get(key) or is_on_its_way):
-                self._ask_provider(provider, key, turn)
+                self._request_offer(provider, key, turn)
         self.ask_soon()
 
     def is_settled(self, reply: DiscoveryReply) -> bool:
@@ -225,7 +225,7 @@ class Offers:
         self._asked = {pair: asked for pair, asked in self._asked.items() if pair in unknown or asked.again_ms > now}
         for provider, key in unknown:
             if (provider, key) not in self._asked or self._asked[provider, key].again_ms <= now:
-                self._ask_provider(provider, key, turn)
+                self._request_offer(provider, key, turn)
 
     def _save(self, key: Digest, turn: Turn) -> None:
         if (waiting := self._unposted.get(key)) is None:
@@ -237,7 +237,7 @@ class Offers:
         self._market.learn(waiting.signed, waiting.offer)
         self._unposted.pop(key)
 
-    def _ask_provider(self, provider: NodeId, key: Digest, turn: Turn) -> None:
+    def _request_offer(self, provider: NodeId, key: Digest, turn: Turn) -> None:
         turn.send(provider, AskOffer(network=self._node.network, offer=key), after_save=False)
         now, before = self._node.now(), self._asked.get((provider, key))
         if before or len(self._asked) < 4 * KNOWN_MAX:
@@ -259,7 +259,7 @@ class Offers:
 
     def _pause_ms(self) -> int:
         """Return the delay until the next request for the ledger's valid offers."""
-        just = self._node.now() - JUST_MS
-        if any(waiting.came_ms > just for _, waiting in self._unposted.items()):
+        recent_ms = self._node.now() - JUST_MS
+        if any(waiting.came_ms > recent_ms for _, waiting in self._unposted.items()):
             return ASK_SOON_MS
         return IDLE_MS if self._is_idle and self._market.standing_offers() else self._market.ask_again_ms

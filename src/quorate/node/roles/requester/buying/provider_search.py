@@ -102,7 +102,7 @@ class Finder:
         elif now >= self._call_ms or self._offers.is_ledger_silent:
             self._call_ms = now + CALL_EVERY_MS
             self._calls_ms.append(now)
-            self._node.spawn_contained(self._node.node_id, self._call_everybody())
+            self._node.spawn_contained(self._node.node_id, self._query_all_nodes())
 
     def _find_next_call_ms(self) -> int:
         count = len(self._node.members.ids)
@@ -110,18 +110,18 @@ class Finder:
             return self._calls_ms[-1] + PAUSE_MS_PER_MEMBER * count
         return self._calls_ms[0] + 1_000 if len(self._calls_ms) == CALLS_A_SECOND_MAX else 0
 
-    async def _call_everybody(self) -> None:
+    async def _query_all_nodes(self) -> None:
         await self._node.discovery.ask(Ring().pattern(ANY), lambda reply: self._offers.found([reply]))
 
     # Searching on demand
 
     def is_looking(self, core: JobCore) -> bool:
         """Start a search if too few providers fit this job. Return whether the job should wait for the search."""
-        return self._for_job(core) is not None
+        return self._search_for_job(core) is not None
 
     async def find(self, core: JobCore) -> None:
         """Do the same as `is_looking`, and wait for the search if the job should."""
-        if search := self._for_job(core):
+        if search := self._search_for_job(core):
             await search.ended.wait()
 
     async def survey(self, wanted: Wanted) -> None:
@@ -133,7 +133,7 @@ class Finder:
         if wanted in self._running:
             await search.ended.wait()
 
-    def _for_job(self, core: JobCore) -> _Search | None:
+    def _search_for_job(self, core: JobCore) -> _Search | None:
         if not self._node.contacts.is_large:
             return None
         self._offers.used()
@@ -183,10 +183,10 @@ class Finder:
         waiting = self._list_spares(wanted) if need < WANTED and not search.is_rare else []
         answered = {reply.node for reply in waiting}
         last: list[DiscoveryReply] = []
-        questions = self._questions(wanted, search, lambda: len(last))
+        queries = self._build_queries(wanted, search, lambda: len(last))
         taken = 0
         while need and taken < TAKEN_MAX:
-            while 2 * len(waiting) < 3 * need and (pattern := next(questions, "")):
+            while 2 * len(waiting) < 3 * need and (pattern := next(queries, "")):
                 last = [
                     one
                     for one in await self._node.discovery.ask(pattern)
@@ -197,19 +197,19 @@ class Finder:
                 self._offers.found([reply for reply in fresh if self._offers.follows(reply.node)])
                 waiting += [reply for reply in fresh if not self._offers.follows(reply.node)]
             if not waiting:
-                await self._arrival(last)
+                await self._wait_for_offers(last)
                 break
             waiting.sort(key=lambda reply: reply.answer_ms)
             size = max(need, taken // 4)  # if few of them fit, take more at once
             nearest, waiting, taken = waiting[:size], waiting[size:], taken + size
             self._offers.found(nearest)
-            await self._arrival(nearest)
+            await self._wait_for_offers(nearest)
             need = lacking()
         if wanted == Wanted(ANY) and last:
             self._spares = waiting[:SPARES_MAX]
             self._spares_until_ms = self._node.now() + RENEW_MS
         # No replies may just mean that the mesh is not up yet, so they do not justify a query to all nodes.
-        search.is_rare = wanted.subject != ANY and not next(questions, "") and 0 < len(answered) <= 2 * WANTED
+        search.is_rare = wanted.subject != ANY and not next(queries, "") and 0 < len(answered) <= 2 * WANTED
 
     def _list_spares(self, wanted: Wanted) -> list[DiscoveryReply]:
         """Return the spare replies that may fit. Their query was unfiltered, so each card must list the subject."""
@@ -220,13 +220,13 @@ class Finder:
         unused = (one for one in self._spares if one.node in peers and not self._offers.follows(one.node))
         return [one for one in unused if offer_search.is_promising(one.data, shown)]
 
-    def _questions(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
+    def _build_queries(self, wanted: Wanted, search: _Search, answers: Callable[[], int]) -> Iterator[str]:
         if search.is_rare:
             return (ring.pattern(wanted.subject) for ring in offer_search.rings(wanted, "", ""))
         rings = offer_search.rings(wanted, self._node.discovery.neighbourhood, self._region)
         return offer_search.patterns(wanted.subject, rings, self._node.ports.entropy.draw(1)[0], answers)
 
-    async def _arrival(self, replies: list[DiscoveryReply]) -> None:
+    async def _wait_for_offers(self, replies: list[DiscoveryReply]) -> None:
         """Wait up to `ARRIVE_MS` until the offers of these replies have arrived and the ledger has confirmed them."""
         until = self._node.now() + ARRIVE_MS
         while not all(map(self._offers.is_settled, replies)) and self._node.now() < until:

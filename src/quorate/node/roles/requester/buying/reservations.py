@@ -81,9 +81,9 @@ class ReservationHandler:
         self._finder = finder
         self._offers = offers
         self._asks = asks
-        self.live = {key: one for key, one in self._saved().items() if one.stage != "ended"}
+        self.live = {key: one for key, one in self._load_all().items() if one.stage != "ended"}
         self._offered: dict[bytes, Reservation] = {}
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
         self._alarm = node.alarm("reservations", self._tick)
         node.keep("reservations' rows", lambda key, turn: None, self._restore)
         node.read(MachinesKept, self._kept)
@@ -91,7 +91,7 @@ class ReservationHandler:
     def _restore(self, turn: Turn) -> None:
         self._alarm.set(self._node.now() if self.live else None)
 
-    def _saved(self) -> dict[bytes, Reservation]:
+    def _load_all(self) -> dict[bytes, Reservation]:
         return {key: unpack(row, Reservation) for key, row in self._node.ports.store.scan(ROWS)}
 
     def uses(self, channel: bytes) -> bool:
@@ -108,16 +108,16 @@ class ReservationHandler:
 
     # Requesting offers
 
-    async def offer(self, wish: ReservationWish) -> ReservationView:
+    async def offer(self, options: ReservationWish) -> ReservationView:
         """Return the cheapest offer, valid for a minute. Raise ReservationInPast, AboveCapacity or NoDeal."""
         node, now_ms = self._node, self._node.ports.clock.now_ms()
-        hold = Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines)
+        hold = Hold("reserved", Millis(options.from_ms or now_ms), Millis(options.until_ms), options.machines)
         reservations.require_bookable(hold, now_ms)
-        wanted = AskedWork(wish.capabilities, (), wish.memory_bytes, Fuel(0), Millis(0))
+        wanted = AskedWork(options.capabilities, (), options.memory_bytes, Fuel(0), Millis(0))
         dates = Millis(now_ms + ANSWER_MS), Millis(now_ms + OFFER_HOLDS_MS)
         parties, nonce = (node.network, node.node_id, node.node_id), node.ports.entropy.draw(32)
         ask = Ask(*parties, "reserved", hold, wanted, 1, 1, MicroCredits(0), *dates, nonce)
-        sought = offer_search.Wanted(offer_search.ANY, (), wish.capabilities)
+        sought = offer_search.Wanted(offer_search.ANY, (), options.capabilities)
         await self._finder.survey(sought)
         replies = await self._asks.answers_to(ask, self._market.offering(sought, now_ms))
         offers = {body_digest("offer", r.offer.body): decode(r.offer.body, Offer) for r in replies if r.offer}
@@ -128,21 +128,21 @@ class ReservationHandler:
         self._offered = dict(list(self._offered.items())[1 - OFFERED_MAX :]) | {key: Reservation(offers[key])}
         return self._view(key, self._offered[key])
 
-    async def _until(self, holds: Callable[[], bool], seconds: float) -> None:
+    async def _wait_until(self, condition: Callable[[], bool], seconds: float) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                while not holds():
-                    self._news.clear()
-                    await self._news.wait()
+                while not condition():
+                    self._changed.clear()
+                    await self._changed.wait()
 
     # User requests
 
     async def book(self, key: Digest, channel: Digest) -> ReservationView:
         """Book an offer, and wait until the provider holds the machines. Repeating the call changes nothing."""
         await in_turn(self._node.put, lambda turn: self._begin(key, channel, turn))
-        await self._until(lambda: key not in self.live or self.live[key].stage == "kept", 2 * BOOKING_MS / 1000)
+        await self._wait_until(lambda: key not in self.live or self.live[key].stage == "kept", 2 * BOOKING_MS / 1000)
         await in_turn(self._node.put, lambda turn: None)  # wait until the state is on disk
-        one = self._saved()[key]
+        one = self._load_all()[key]
         if one.stage != "kept":
             raise _no_offer(one.offer.hold, [one.why_ended])
         return self._view(key, one)
@@ -171,15 +171,15 @@ class ReservationHandler:
 
     async def end(self, name: str) -> ReservationView:
         """End the reservation whose id starts with `name`. Payments are not refunded."""
-        found = [key for key in self._saved() if key.hex().startswith(name)]
+        found = [key for key in self._load_all() if key.hex().startswith(name)]
         if len(found) != 1:
             what = f"{len(found)} reservations have an id that begins with {name[:64]!a}"
             raise UnknownReservation(what, field="reservation", fix="use an id from quorate reservation list")
         await in_turn(self._node.put, lambda turn: self._end(found[0], "you ended it", turn))
-        return self._view(found[0], self._saved()[found[0]])
+        return self._view(found[0], self._load_all()[found[0]])
 
     def listing(self) -> ReservationList:
-        views = (self._view(key, one) for key, one in self._saved().items())
+        views = (self._view(key, one) for key, one in self._load_all().items())
         return ReservationList(tuple(sorted(views, key=lambda view: (view.from_ms, view.reservation))))
 
     def _view(self, key: bytes, one: Reservation) -> ReservationView:
@@ -207,7 +207,7 @@ class ReservationHandler:
             self._node.expiry_index.use([(ROWS, key)], ENDED_DAYS)
         else:
             turn.put(self.live, key, one)
-        self._news.set()
+        self._changed.set()
 
     def _end(self, key: bytes, why: str, turn: Turn) -> None:
         if (one := self.live.get(key)) and one.channel:
@@ -217,7 +217,7 @@ class ReservationHandler:
     def _tick(self, name: bytes, turn: Turn) -> None:
         node = self._node
         for key, one in list(self.live.items()):
-            if why := self._why_over(one):
+            if why := self._find_end_reason(one):
                 self._end(key, why, turn)
             elif one.channel:
                 self._offers.follow([one.offer.provider])
@@ -225,7 +225,7 @@ class ReservationHandler:
         is_booking = any(one.stage == "booking" for one in self.live.values())
         self._alarm.set(Millis(node.now() + (BOOK_AGAIN_MS if is_booking else KEEP_AGAIN_MS)) if self.live else None)
 
-    def _why_over(self, one: Reservation) -> str:
+    def _find_end_reason(self, one: Reservation) -> str:
         now_ms, hold = self._node.ports.clock.now_ms(), one.offer.hold
         channel = self._channels.machines.live.get(one.channel or b"")
         paid_until_ms = reservations.paid_until_ms(hold, one.paid_micro // one.all_machines_micro)
@@ -236,11 +236,11 @@ class ReservationHandler:
         return "its channel was closed" if channel is None or channel.stage != "open" else ""
 
     def _kept(self, message: Message, turn: Turn) -> None:
-        said = decode(message.body, MachinesKept)
-        key, one = said.offer, self.live.get(said.offer)
+        response = decode(message.body, MachinesKept)
+        key, one = response.offer, self.live.get(response.offer)
         if one is None or one.channel is None or message.sender != one.offer.provider:
             return
-        if why := self._why_over(one) or "".join(filter(str.isprintable, said.refusal)):
+        if why := self._find_end_reason(one) or "".join(filter(str.isprintable, response.refusal)):
             self._end(key, why, turn)
             return
         paid_micro = self._channels.machines.live[one.channel].paid_micro
@@ -248,7 +248,7 @@ class ReservationHandler:
         if due_micro > paid_micro:
             self._channels.machines.step(one.channel, Pay(key, due_micro - paid_micro), turn)
             self._save(key, replace(one, paid_micro=due_micro), turn)
-        elif said.paid_micro < paid_micro:
+        elif response.paid_micro < paid_micro:
             self._channels.machines.step(one.channel, AskVoucher(self._node.network, one.channel), turn)
         elif one.stage == "booking":
             self._save(key, replace(one, stage="kept"), turn)
@@ -257,9 +257,9 @@ class ReservationHandler:
 def _no_offer(hold: Hold, refusals: list[str]) -> Exception:
     if free := reservations.free_in(refusals):
         return reservations.above_capacity(hold.machines, max(free))
-    said = f"; one responded: {refusals[0][:120]!a}" if refusals else ""
+    detail = f"; one responded: {refusals[0][:120]!a}" if refusals else ""
     return NoDeal(
-        f"no provider offered to reserve these machines{said}", field="buy", fix="try again, or choose another time"
+        f"no provider offered to reserve these machines{detail}", field="buy", fix="try again, or choose another time"
     )
 
 
