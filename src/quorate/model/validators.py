@@ -122,7 +122,7 @@ class ValidatorSlashed(Value, frozen=True, tag="validator_slashed"):
 
 
 class ValidatorPulse(Value, frozen=True, tag="validator_pulse"):
-    """A validator's heartbeat to a node: its era, and whether it has stopped receiving blocks or hearing from peers."""
+    """A validator's heartbeat to a node: its era, and whether it has long been without blocks or a quorum of peers."""
 
     era: Count
     stalled: bool

@@ -1,5 +1,4 @@
-"""Verdict: the accepted vote, or the reason why there is none. Anyone can compute it again from the openings (protocol
-message 9)."""
+"""The accepted vote, or the reason why there is none. Anyone can recompute it from the openings (message 9)."""
 
 from typing import Annotated, Literal
 
@@ -22,7 +21,7 @@ class Tally(Part, frozen=True):
 
 
 class Verdict(Value, frozen=True, tag="verdict"):
-    """`rule` describes method, K and T in words. `reason` is empty if a vote was accepted."""
+    """The result of a job's vote. `rule` describes the proof method in words. `reason` is empty if it is accepted."""
 
     network: Hash
     agreement: Hash

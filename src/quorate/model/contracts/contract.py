@@ -1,7 +1,7 @@
-"""A contract: a program with functions that can be called, hard limits, and a state that is kept from call to call.
+"""A contract is a program with callable functions, hard limits, and a state that is kept from call to call.
 
-`Contract` is what a program declares. `Deployment` puts it on a ledger. Its id there is the digest of the deployment.
-Contracts see only the first 16 bytes of this id (SELF).
+`Contract` is what the program declares. `Deployment` puts it on a ledger, where its id is the digest of the deployment.
+A running contract sees only the first 16 bytes of this id (through the instruction SELF).
 """
 
 import re
@@ -38,7 +38,7 @@ def _require_name(name: str, field: str) -> None:
 
 
 class Parameter(Part, frozen=True):
-    """`int` is a signed 64-bit number. `bytes` are passed as an address in the contract's memory."""
+    """A function's parameter. `int` is a signed 64-bit number. `bytes` are passed as an address in memory."""
 
     name: Word
     kind: Literal["int", "bytes"]
@@ -63,9 +63,9 @@ class FunctionSignature(Part, frozen=True):
 
 
 class Contract(Value, frozen=True, tag="contract"):
-    """What the program declares, in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor
-    compares this value with the program, and refuses a program that declares something else. `state` is the key of the
-    first state. One cycle of a WASM contract is one unit of fuel."""
+    """What a contract declares in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor
+    refuses a program whose declaration differs from this value. `state` is the key of the initial state. One cycle of a
+    WASM contract is one unit of fuel."""
 
     kind: Literal["bytecode", "wasm"]
     program: Hash
@@ -115,12 +115,11 @@ class Contract(Value, frozen=True, tag="contract"):
 
     @property
     def requires_wasm(self) -> bool:
-        """Whether the contract needs a WebAssembly engine. Every device has the bytecode machine, but not every device
-        has this engine."""
+        """Whether the contract needs a WebAssembly engine, which, unlike the bytecode machine, some devices lack."""
         return self.kind == "wasm"
 
     def called(self, function: str = "") -> Program:
-        """The program of a job that calls `function`, by default the first one."""
+        """Return the `Program` of a job that calls `function` of the deployed contract, by default the first one."""
         return Program(
             kind=self.kind,
             digest=self.program,
@@ -133,14 +132,14 @@ class Contract(Value, frozen=True, tag="contract"):
         )
 
     def applied(self, function: str) -> Program:
-        """The program of a job that runs `function` without a deployment. Its input is a `CallArguments`, and its
-        standard output a `CallOutcome`."""
+        """Return the `Program` of a job that runs `function` without a deployment. The job's input is a
+        `CallArguments`, and its standard output is a `CallOutcome`."""
         return msgspec.structs.replace(self.called(function), profile="pure")
 
 
 class Deployment(Value, frozen=True, tag="deployment"):
-    """Signed by `deployer`. `proof` is the proof method of every call. The owner chooses it and not the caller, because
-    a call can move what belongs to others. The nonce gives equal contracts different ids."""
+    """The deployment of a contract, signed by `deployer`. `proof` is the proof method of every call. The caller may not
+    choose it, because a call can move other people's money. The nonce gives equal contracts different ids."""
 
     network: Hash
     deployer: Node
@@ -150,8 +149,8 @@ class Deployment(Value, frozen=True, tag="deployment"):
 
 
 class GenesisContract(Part, frozen=True):
-    """A contract that a network takes over from one of release 0.1.0, with its head. It keeps the id `contract`, which
-    is not the digest of `deployment`: that release wrote no proof into a deployment."""
+    """A contract and its head, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id is
+    not the digest of `deployment`, because deployments of that release had no `proof` field."""
 
     contract: Hash
     deployment: Deployment

@@ -1,8 +1,8 @@
-"""A call of a deployed contract: what it may know, its arguments, and its outcome.
+"""A call of a deployed contract: the data that it may read, its arguments, and its outcome.
 
-`ContractCall` is part of the job. So the caller signs it, and the ledger knows it. The sender of the call is the
-requester of the job. `CallArguments` is the input of the job. `CallOutcome` is its output: executors vote on it, and
-the ledger applies its effects.
+`ContractCall` is part of the job, so the caller signs it and the ledger sees it. The call's sender is the job's
+requester. `CallArguments` is the job's input. `CallOutcome` is its output, which members vote on and the ledger
+applies.
 """
 
 from typing import Annotated, Final, Literal
@@ -18,12 +18,12 @@ BALANCES_MAX: Final = 16
 TRANSFERS_MAX: Final = 256
 LOGS_MAX: Final = 256
 LOGGED_BYTES_MAX: Final = 64 * KIB
-"""The most bytes of all log records of one call together. The same limit holds for the bytes that it emits."""
+"""The maximum total size of one call's log records. The same limit applies to the bytes that it emits."""
 ARGUMENT_BYTES_MAX: Final = MIB
 CALL_OUTCOME_BYTES_MAX: Final = 240 * KIB
-"""The ledger needs the whole outcome. A call with a larger one ends as `output_limit`."""
+"""The ledger must receive the whole outcome, so a call with a larger one ends with `output_limit`."""
 CALL_OUTCOME: Final = "application/vnd.quorate.call-outcome"
-"""The media type by which a job that runs a function of bytecode says that its output is a `CallOutcome`."""
+"""The media type that marks the output of a bytecode job as a `CallOutcome`."""
 
 Id = Annotated[bytes, msgspec.Meta(min_length=ID_BYTES, max_length=ID_BYTES)]
 Cell = Annotated[int, msgspec.Meta(ge=-(1 << 63), le=AMOUNT_MAX)]
@@ -80,13 +80,13 @@ class ContractCall(Part, frozen=True):
         return bytes(self.contract[:ID_BYTES])
 
     def balance(self, account: bytes) -> int | None:
-        """The balance of `account` that the call may know, or None."""
+        """Return the balance of `account`, or None if the call does not include it."""
         return next((known.amount_micro for known in self.balances if known.account == account), None)
 
 
 class CallWorld(Value, frozen=True, tag="call_world"):
-    """Everything that a call may know, for the worker that runs it. It is never sent to another node. `state` has the
-    bytes of the state whose key is `call.state`."""
+    """All data that a call may read, as passed to the worker that runs it. It is never sent to another node. `state`
+    has the bytes of the state whose key is `call.state`."""
 
     size_max = CONTRACT_STATE_MAX + MIB
 
@@ -133,9 +133,9 @@ class ContractTransfer(Part, frozen=True):
 
 
 class CallOutcome(Value, frozen=True, tag="call_outcome"):
-    """How the call ended, with its exact cycles. `state` is the key of the new state, which is the old one with
-    `changes` applied. Unless the call ended `ok`, it changes nothing and has no results, logs, emitted bytes or
-    transfers. `code` is the argument of ABORT, and `pc` the place where the run ended."""
+    """How the call ended, with its exact cycles. `state` is the key of the new state: the old state with `changes`
+    applied. Unless the call ended `ok`, it changes nothing and has no results, logs, emitted bytes or transfers. `code`
+    is the argument of ABORT, and `pc` is the program counter at the end of the run."""
 
     size_max = CALL_OUTCOME_BYTES_MAX
 

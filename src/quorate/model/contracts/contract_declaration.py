@@ -1,5 +1,5 @@
-"""The declaration of a WebAssembly contract, in its custom section `quorate.contract`. It lacks the digest and the size
-of the module, which a `Contract` also has, because the section is itself part of the module."""
+"""The declaration of a WebAssembly contract, stored in its custom section `quorate.contract`. Unlike a `Contract`, it
+lacks the digest and the size of the module, because the section is itself part of the module."""
 
 from typing import Annotated, Literal
 
@@ -14,8 +14,8 @@ SCHEDULE = 1
 
 
 class Declaration(Value, frozen=True, tag="declaration"):
-    """`schedule` names the table of prices for host functions, as in a binary. `argument_bytes` is the size of the area
-    for bytes arguments. All other fields have the meaning and the limits of those in `Contract`."""
+    """The contents of the section. `schedule` is the version of the price table for host functions. `argument_bytes` is
+    the size of the memory area for bytes arguments. All other fields are as in `Contract`."""
 
     size_max = 128 * KIB
 

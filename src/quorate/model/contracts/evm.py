@@ -18,8 +18,8 @@ _Signature = Annotated[bytes, msgspec.Meta(max_length=65)]
 
 
 class EvmTask(Value, frozen=True, tag="evm_task"):
-    """What a job computes, whoever asks and whenever. `input` is the digest of the input, which for a script has its
-    source and its files."""
+    """What a job computes, independent of its requester and time. `input` is the digest of the input, which for a
+    script includes its source and its files."""
 
     program: Program
     arguments: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=4096)], ...], msgspec.Meta(max_length=64)]
@@ -27,9 +27,9 @@ class EvmTask(Value, frozen=True, tag="evm_task"):
 
 
 class EvmStatement(Part, frozen=True):
-    """The block at `height` paid the `agreed` members of a job for one `result`. `task` is the digest of its `EvmTask`.
-    `output` is SHA-256 of the standard output in that result. A jury can be called until `disputable_until_s`, which is
-    0 if no jury can judge such a job."""
+    """A statement that the block at `height` paid `agreed` members of a job for one `result`. `task` is the digest of
+    the job's `EvmTask`. `output` is the SHA-256 of the result's standard output. The job can be disputed until
+    `disputable_until_s`, which is 0 if no jury can judge such a job."""
 
     program: Hash
     task: Hash
@@ -41,15 +41,15 @@ class EvmStatement(Part, frozen=True):
 
 
 class EvmExhibit(Part, frozen=True):
-    """The bytes of a job and of its result. The ledger has their digests."""
+    """The bytes of a job and of its result, sent to the ledger because it stores only their digests."""
 
     job: _Shown
     result: _Shown
 
 
 class AskEvmSignature(Value, frozen=True, tag="ask_evm_signature"):
-    """A node asks one signer of the ledger to sign that `job` was paid for the result in `exhibit`. Without an exhibit,
-    it asks for the word that a jury has refuted the job."""
+    """A request to one of the ledger's signers to sign that `job` was paid for the result in `exhibit`. Without an
+    exhibit, the request is to sign that a jury has refuted the job."""
 
     nonce: Bytes32
     job: Job32
@@ -57,7 +57,7 @@ class AskEvmSignature(Value, frozen=True, tag="ask_evm_signature"):
 
 
 class EvmSignatureGiven(Value, frozen=True, tag="evm_signature_given"):
-    """The answer of one signer: its `signature`, or the word of its `refusal`. A refutation has no `statement`."""
+    """One signer's response: its `signature`, or the reason for its `refusal`. A refutation has no `statement`."""
 
     nonce: Bytes32
     refusal: Word
@@ -66,16 +66,16 @@ class EvmSignatureGiven(Value, frozen=True, tag="evm_signature_given"):
 
 
 class EvmSignature(Part, frozen=True):
-    """r, s and v, by the key that the seat of `account` names."""
+    """An ECDSA signature (r, s and v) by the EVM key of the ledger signer `account`."""
 
     account: Node
     signature: _Signature
 
 
 class EvmReceipt(Value, frozen=True, tag="evm_receipt"):
-    """A `statement` about `job`, signed by more than two thirds of the power of the signers to whom `handovers` lead.
-    `constructor` has the arguments that make a contract for these signers, and `calldata` calls its `check`. Without a
-    statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty."""
+    """A `statement` about `job`, signed with more than two thirds of the signers' voting power. `handovers` prove who
+    the signers are. `constructor` has the arguments to deploy a verifying contract for them, and `calldata` calls its
+    `check`. Without a statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty."""
 
     size_max = 16 * MIB
 

@@ -1,4 +1,4 @@
-"""The statement of a STARK: this function of this program, called with these arguments, ended like this."""
+"""The statement that a STARK proves: a function of a program, called with given arguments, ended in a given way."""
 
 from typing import Annotated, Final, Literal, TypeAlias
 
@@ -12,17 +12,18 @@ from quorate.model.units import KIB, Bytes32, Count, Hash, Word
 PROOF_BYTES_MAX = 1536 * KIB
 ARGUMENT_BYTES_MAX = 1024 * KIB
 CYCLES_MAX: Final = 1 << 22
-"""The most fuel of a proved job. No run with more cycles fits into the largest table."""
+"""The maximum fuel of a proved job. A run with more cycles does not fit into the largest execution table."""
 PROVE_MS: Final = 300_000
-"""The usual `prove_ms`: enough for the largest table on a busy machine."""
+"""The default `prove_ms`: enough for the largest table on a busy machine."""
 
 CLASSES: Final = (256, 1024, 4096, 16_384, 65_536, 262_144)
 TableClass: TypeAlias = Annotated[int, msgspec.Meta(ge=CLASSES[0], le=CLASSES[-1])]
-"""The class of a proof: the height of its longest table. One row is one step, and most instructions are one step."""
+"""The size class of a proof: the number of rows in its longest table. Most instructions take one row."""
 
 
 class StarkArgument(Part, frozen=True):
-    """`value` is an int as 8 bytes, little-endian, or the bytes. A hidden argument has none, but shows its `size`."""
+    """An argument of a proved call. An int `value` has 8 bytes, little-endian. A hidden argument has only its
+    `size`."""
 
     name: Word
     kind: Literal["int", "bytes"]
@@ -31,11 +32,9 @@ class StarkArgument(Part, frozen=True):
 
 
 class StarkStatement(Value, frozen=True, tag="stark_statement"):
-    """`verifier` is the digest of the file that proves and verifies, `program` the address of the bytecode.
-
-    `trap` is 0 if the run ended well. With a hidden argument there is a `commitment`, and neither `pc` nor `cycles`:
-    they would tell which branches the run took. `purpose` says what the proof is for: a job, a clause or a challenge.
-    """
+    """What a STARK proves. `verifier` is the digest of the file that proves and verifies, and `program` is that of the
+    bytecode. `trap` is 0 if the run succeeded. With a hidden argument there is a `commitment`, and `pc` and `cycles`
+    are None because they would reveal the branches taken. `purpose` binds the proof to a job, clause or challenge."""
 
     verifier: Hash
     program: Hash

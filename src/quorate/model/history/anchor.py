@@ -1,4 +1,4 @@
-"""An anchor puts the size and the root of an agent's log on the ledger, which dates it (docs/adr/clauses.md)."""
+"""An anchor timestamps an agent's audit log by recording its size and root on the ledger (docs/adr/clauses.md)."""
 
 from typing import Annotated
 
@@ -11,13 +11,13 @@ from quorate.model.units import LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash, Ms, 
 from quorate.model.validators import Handovers
 
 LOGS_MAX = 16
-"""The most logs of one account."""
+"""The maximum number of logs that one account may anchor."""
 
 
 class Anchor(Value, frozen=True, tag="anchor"):
-    """The signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key. `growth` proves
-    that the log begins with the entries of its last anchor (RFC 9162, section 2.1.4). An anchor has no time of its own,
-    so nobody can date it back."""
+    """Transaction: the signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key.
+    `growth` proves that the log extends its last anchor (RFC 9162, section 2.1.4). An anchor carries no time of its
+    own, so it cannot be backdated."""
 
     network: Hash
     log: Hash
@@ -27,7 +27,7 @@ class Anchor(Value, frozen=True, tag="anchor"):
 
 
 class Anchored(Value, frozen=True, tag="anchored"):
-    """Ledger event: the first `size` entries of the log existed at `time_ms`, and continue all its earlier anchors."""
+    """Ledger event: the first `size` entries of the log existed at `time_ms`, and extend all its earlier anchors."""
 
     network: Hash
     account: Node
@@ -39,7 +39,7 @@ class Anchored(Value, frozen=True, tag="anchored"):
 
 
 class AskAnchor(Value, frozen=True, tag="ask_anchor"):
-    """A node asks the ledger for the last anchor of a log. A validator stays silent until that has `size` entries."""
+    """A request for the last anchor of a log. A validator responds only once that anchor covers `size` entries."""
 
     network: Hash
     account: Node
@@ -49,7 +49,7 @@ class AskAnchor(Value, frozen=True, tag="ask_anchor"):
 
 
 class AnchorNews(Value, frozen=True, tag="anchor_news"):
-    """The ledger's answer. `anchored` is missing if the log has no anchor. Its proof arrives as `Proven`."""
+    """The response to `AskAnchor`. `anchored` is None if the log has no anchor. Its proof arrives as `Proven`."""
 
     network: Hash
     nonce: Bytes32
@@ -57,7 +57,7 @@ class AnchorNews(Value, frozen=True, tag="anchor_news"):
 
 
 class AnchorProof(Value, frozen=True, tag="anchor_proof"):
-    """An `Anchored` event, with all that a reader needs who has the genesis."""
+    """An `Anchored` event, with everything needed to verify it against the genesis."""
 
     size_max = 16 * MIB
 

@@ -1,4 +1,4 @@
-"""Whether a checkpoint belongs to the history of the present validators (docs/adr/networks.md)."""
+"""Messages to check whether a checkpoint belongs to the history of the current validators (docs/adr/networks.md)."""
 
 from typing import Annotated, Literal
 
@@ -12,8 +12,8 @@ _Hex = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 
 class HistoryClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A checkpoint says that the log of `size` events had this `root`. `eras` has the digests of the validator sets
-    from era 1 up to its own."""
+    """A checkpoint's claim that the log had this `root` at `size` events. `eras` has the digests of the validator sets
+    from era 1 up to the checkpoint's era."""
 
     network: _Hex
     eras: Annotated[tuple[_Hex, ...], msgspec.Meta(max_length=ERAS_MAX)]
@@ -22,7 +22,7 @@ class HistoryClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class SequencerClaim(HistoryClaim, frozen=True):
-    """The claim of a checkpoint that a sequencer has signed. It can be compared only if that has since handed over."""
+    """The claim of a sequencer's checkpoint. It can be checked only after that sequencer's handover to validators."""
 
 
 OTHER_NETWORK = "this node belongs to another network"
@@ -30,14 +30,14 @@ NO_VALIDATORS = "a sequencer orders this ledger"
 
 
 class HistoryView(msgspec.Struct, frozen=True):
-    """`unpinned` means that the claim could not be compared. `detail` says why."""
+    """The result of the check: `pinned` (confirmed), `forged`, or `unpinned` (not checkable; `detail` says why)."""
 
     history: Literal["pinned", "unpinned", "forged"]
     detail: str
 
 
 class AskLogRoot(Value, frozen=True, tag="ask_log_root"):
-    """A node asks for the root that the log had with `size` events. A validator answers once it has reached `era`."""
+    """A request for the root that the log had at `size` events. A validator responds once it has reached `era`."""
 
     first_protocol = 10
 
@@ -47,7 +47,7 @@ class AskLogRoot(Value, frozen=True, tag="ask_log_root"):
 
 
 class LogRootNews(Value, frozen=True, tag="log_root_news"):
-    """`root` is None if the log is shorter."""
+    """The response to `AskLogRoot`. `root` is None if the log has fewer events."""
 
     first_protocol = 10
 

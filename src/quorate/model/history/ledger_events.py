@@ -1,4 +1,4 @@
-"""The ledger's events, except EscrowOpened, Settlement and those of `members`."""
+"""Ledger events that have no module of their own, unlike `EscrowOpened`, `Settlement` and the membership events."""
 
 from typing import Annotated, Literal
 
@@ -20,7 +20,7 @@ class Registered(Value, frozen=True, tag="registered"):
 
 
 class Deployed(Value, frozen=True, tag="deployed"):
-    """Ledger event: the contract with the id `contract` has its first head."""
+    """Ledger event: the contract with the id `contract` was deployed, and has its initial state."""
 
     network: Hash
     contract: Hash
@@ -44,10 +44,10 @@ class PanelDrawn(Value, frozen=True, tag="panel_drawn"):
 
 
 class WindowsOpened(Value, frozen=True, tag="windows_opened"):
-    """Ledger event: windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. `force`: members
-    commit until `commit_by_ms`, and open after it. `cancel` and `settle`: both times are equal, and until then a member
-    may show its commitment or force its round. `roll`: a member must answer until then, or its offers become
-    invalid."""
+    """Ledger event: time windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. With the
+    cause `force`, members commit until `commit_by_ms`, and reveal after it. With `cancel` and `settle`, both times are
+    equal, and until then a member may post its commitment or force its round. With `roll` (a roll call), a member must
+    respond by then, or its offers become invalid."""
 
     network: Hash
     agreement: Hash
@@ -61,7 +61,7 @@ class WindowsOpened(Value, frozen=True, tag="windows_opened"):
 
 class Absent(Value, frozen=True, tag="absent"):
     """Ledger event: `account` has missed more hours than its promise of uptime allows. `reputation` has one entry for
-    each of them. `burnt_micro` came from its stake."""
+    each excess hour. `burnt_micro` was taken from its stake."""
 
     network: Hash
     account: Node
@@ -72,8 +72,8 @@ class Absent(Value, frozen=True, tag="absent"):
 
 
 class Slashed(Value, frozen=True, tag="slashed"):
-    """Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim
-    whose proof does not hold. It loses its bond."""
+    """Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim with
+    an invalid proof. It loses its bond."""
 
     network: Hash
     agreement: Hash

@@ -1,7 +1,7 @@
-"""A data set: files that are sealed once, under a key of their own, and that many jobs read.
+"""A data set: files that are sealed once, under their own key, and that many jobs read.
 
-The files lie one after the other. These bytes are cut into blocks, and each block is sealed alone, so that a guest can
-read anywhere. Sixteen sealed blocks are a chunk, which is stored, sent and checked as a whole.
+The files are concatenated and cut into blocks. Each block is sealed separately, so that a guest can read at any offset.
+Sixteen sealed blocks form a chunk, which is stored, sent and checked as a whole.
 
     DataUse     digest and size                      in the signed job: everybody may see it
     ChunkList   the digests of the chunks            at the requester's node
@@ -26,7 +26,7 @@ CHUNKS_MAX = 16_384
 DATA_BYTES_MAX = CHUNKS_MAX * CHUNK_BYTES
 """The largest data set: 64 GiB."""
 DATA_FILES_MAX = 20_000
-"""The most files in all data sets of a job."""
+"""The maximum number of files in all data sets of a job together."""
 JOB_SETS_MAX = 8
 
 DataBytes: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=DATA_BYTES_MAX)]
@@ -42,12 +42,12 @@ def chunk_count(size_bytes: int) -> int:
 
 
 def stored_bytes(size_bytes: int) -> int:
-    """What so many bytes take once they are sealed."""
+    """Return the size that `size_bytes` of data have once they are sealed."""
     return size_bytes + BLOCK_TAG_BYTES * block_count(size_bytes)
 
 
 def sealed_chunk_bytes(size_bytes: int, number: int) -> int:
-    """The size of one chunk of a set. Only the last one is shorter than the others."""
+    """Return the sealed size of chunk `number` of a data set. Only the last chunk can be shorter than the others."""
     return stored_bytes(min(CHUNK_BYTES, size_bytes - number * CHUNK_BYTES))
 
 
@@ -61,14 +61,14 @@ def _require_chunks(size_bytes: int, chunks: ChunkDigests) -> None:
 
 
 class DataUse(Part, frozen=True):
-    """What a job says in public about one of its data sets. The digest is not enough to fetch the set."""
+    """A job's public description of one of its data sets. The digest is not enough to fetch the set."""
 
     digest: Hash
     size_bytes: DataBytes
 
 
 class ChunkList(Value, frozen=True, tag="chunk_list"):
-    """The sealed chunks of a data set by their digests. The digest of this value is the set's address: whoever knows it
+    """The digests of a data set's sealed chunks. The digest of this value is the set's address, and anyone who knows it
     may fetch the chunks."""
 
     key_commitment: Hash
@@ -76,12 +76,12 @@ class ChunkList(Value, frozen=True, tag="chunk_list"):
     chunks: ChunkDigests
 
     def __post_init__(self) -> None:
-        """There is one chunk for each 4 MiB that are begun."""
+        """There is one chunk per 4 MiB, rounded up."""
         _require_chunks(self.size_bytes, self.chunks)
 
 
 class DataFile(Part, frozen=True):
-    """A file of a data set, under its path in the working folder."""
+    """A file of a data set, with its path in the working directory."""
 
     path: Annotated[str, msgspec.Meta(max_length=1024)]
     size_bytes: DataBytes
@@ -95,7 +95,7 @@ class DataSet(Part, frozen=True):
     chunks: ChunkDigests
 
     def __post_init__(self) -> None:
-        """There is one chunk for each 4 MiB of the files that are begun."""
+        """There is one chunk per 4 MiB of the files, rounded up."""
         _require_chunks(self.size_bytes, self.chunks)
 
     def __repr__(self) -> str:
@@ -107,8 +107,8 @@ class DataSet(Part, frozen=True):
 
 
 class DataOrder(Value, frozen=True, tag="data_order"):
-    """Asks the requester's node to keep a data set, in the place of the one that had this `label` before. The label
-    stands for the user's name of the set, which the node does not learn."""
+    """Asks the requester's node to store a data set, replacing any earlier set with this `label`. The label is a hash
+    that hides the user's name for the set from the node."""
 
     label: Hash
     chunks: ChunkList

@@ -1,4 +1,4 @@
-"""The cause and labels of a job. Both are the requester's word, and providers and the ledger can read both."""
+"""The cause and labels of a job. The requester states both, unverified. Providers and the ledger can read them."""
 
 import re
 from collections.abc import Mapping
@@ -18,8 +18,8 @@ _PLAIN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@-]*")
 
 class Cause(Part, frozen=True):
     """The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
-    clause's text, which `signed` of its `authorities` have signed. `parents` are the jobs whose outputs this one reads.
-    `policy` is empty if no rule was asked."""
+    clause's text. The clause has `authorities` authorities, and `signed` of them have signed it. `parents` are the jobs
+    whose outputs this job reads. `policy` is empty if no policy was consulted."""
 
     clause: Word
     digest: Bytes32
@@ -50,7 +50,7 @@ class Cause(Part, frozen=True):
         return self.worded(SHOWN)
 
     def worded(self, wording: Wording) -> str:
-        """What a receipt says about it."""
+        """Return the sentence that describes this cause in a receipt."""
         allowed = wording.say("allowed", policy=self.policy, rule=ascii(self.rule)) if self.policy else ""
         return wording.say("started", **msgspec.structs.asdict(self) | {"case": self.case[:16], "allowed": allowed})
 
@@ -74,7 +74,7 @@ UNLABELLED = JobLabels("", "", "", "", "")
 
 
 def labels_of(given: Mapping[str, str]) -> JobLabels:
-    """Raises InvalidField for an unknown name, and for a value that is no short line."""
+    """Build labels from a mapping. Raise InvalidField for an unknown name, or a value that is not one short line."""
     for name, value in given.items():
         if name not in LABELS:
             raise InvalidField(f"the label {name[:40]!r} is unknown", field="label", limit=", ".join(LABELS))

@@ -1,8 +1,5 @@
-"""Media types (RFC 6838, 4.2) of inputs and results, as the requester states them in the job.
-
-They are in lower case and have no parameters, so that each type has one form. An empty text means that the type is not
-stated.
-"""
+"""Media types (RFC 6838, 4.2) of inputs and results, as the requester states them in the job. They are in lower case
+and have no parameters, so that each type has one spelling. An empty string means that the type is not stated."""
 
 from __future__ import annotations
 
@@ -23,7 +20,7 @@ _FORM = re.compile(f"{_NAME}/{_NAME}")
 
 
 def require_media(text: str, field: str) -> None:
-    """Raises InvalidField if `text` is not a media type."""
+    """Raise InvalidField unless `text` is empty or a valid media type."""
     if text and not _FORM.fullmatch(text):
         raise InvalidField(
             f"{text[:40]!r} is not a valid media type",
@@ -34,7 +31,7 @@ def require_media(text: str, field: str) -> None:
 
 
 def is_of_media(data: bytes, media: str) -> bool:
-    """Whether the bytes can be of this type. Only JSON and text are checked."""
+    """Return whether `data` can be of this media type. Only JSON and text are checked."""
     try:
         if media == "application/json" or media.endswith("+json"):
             json.loads(data.decode())

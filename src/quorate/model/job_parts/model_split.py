@@ -1,4 +1,4 @@
-"""The terms of a job that is the middle of a model, and the sentences in which quotes and receipts state them."""
+"""The terms of a job that runs the middle layers of a split model, and their description in quotes and receipts."""
 
 from typing import Annotated, Literal
 
@@ -17,9 +17,10 @@ WEAK_EPSILON_MILLI = 10_000
 
 
 class SplitTerms(Part, frozen=True):
-    """What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
-    after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
-    was too weak to tell. `follows` is empty, or the job on shares that ran the first layers."""
+    """The requester's description of a model split. Of the model's `layers`, those up to `first` ran before the job,
+    and those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples
+    means that it was inconclusive. `follows` is the id of the job on secret shares that ran the first layers, or
+    empty."""
 
     mode: Literal["obfuscate", "bottleneck"]
     first: Small
@@ -53,7 +54,7 @@ def epsilon_text(milli: int) -> str:
 
 
 def split_lines(terms: SplitTerms | None, wording: Wording = SHOWN) -> tuple[str, ...]:
-    """Empty for a job that is no split."""
+    """Return the sentences that describe a model split, or none if `terms` is None."""
     if terms is None:
         return ()
     names = ("cut", "tested" if terms.samples else "untested", terms.mode, *(("follows",) if terms.follows else ()))

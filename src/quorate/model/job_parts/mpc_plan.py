@@ -1,7 +1,7 @@
-"""Plan: the program of a shares job. It is plain data, so no code of the user runs on a provider.
+"""A plan is the program of a job on secret shares. It is plain data, so no code of the user runs on a provider.
 
 A plan computes on arrays of integers. Its values are numbered: first the inputs, then the constants, then one for each
-step. A step refers only to values before it. `mpc/plans/checker.py` says whether a plan is valid.
+step. A step refers only to earlier values. `mpc/plans/checker.py` validates plans.
 """
 
 from typing import Annotated, ClassVar, Literal, TypeAlias, get_args
@@ -24,7 +24,7 @@ PlanOperation: TypeAlias = Literal[
     "less", "equal", "select", "maximum", "minimum", "absolute",
     "reshape", "transpose", "broadcast", "slice", "take", "concatenate", "windows",
 ]  # fmt: skip
-"""docs/adr/secret-shares.md defines each."""
+"""docs/adr/secret-shares.md defines each operation."""
 OPERATIONS: tuple[PlanOperation, ...] = get_args(PlanOperation)
 
 _Integer: TypeAlias = Annotated[int, msgspec.Meta(ge=-AMOUNT_MAX - 1, le=AMOUNT_MAX)]

@@ -1,7 +1,5 @@
-"""The resources that a job asks for, beside the limits of its run.
-
-The machine must have them, and the job gets no more (docs/adr/market.md). Nothing is reserved.
-"""
+"""The resources that a job requests, in addition to the limits of its run. The machine must have them, and the job gets
+no more (docs/adr/market.md). Nothing is reserved."""
 
 from collections.abc import Mapping
 from typing import Annotated
@@ -44,11 +42,11 @@ RANGES = {
     "gpu_units": (0, GPU_UNITS_MAX),
 }
 PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_units=0)
-"""The resources of a job that asks for nothing."""
+"""The resources of a job that requests none."""
 
 
 def require_time_to_travel(resources: Resources, size_bytes: int, transfer_ms: int) -> None:
-    """Raises ContradictoryOptions if the job's bandwidth cannot bring `size_bytes` to a member in time."""
+    """Raise ContradictoryOptions if the job's bandwidth is too low to transfer `size_bytes` to a member in time."""
     asked_per_s, least = resources.bandwidth_bytes_per_s, -(-1000 * size_bytes // transfer_ms)
     if 0 < asked_per_s < least:
         raise ContradictoryOptions(
@@ -60,8 +58,8 @@ def require_time_to_travel(resources: Resources, size_bytes: int, transfer_ms: i
 
 
 def asked(amounts: Mapping[str, int | None]) -> Resources:
-    """The resources for the signed job. None means that the job does not ask for a resource. Zero is an error here,
-    because a user who does not want a resource leaves it out. Raises InvalidField with the name of the wrong amount."""
+    """Build `Resources` from a user's options, in which None means that a resource is not requested. Raise InvalidField
+    for an invalid amount. That includes zero, because a user who does not want a resource omits it."""
     given = {name: amount for name, amount in amounts.items() if amount is not None}
     for name, amount in given.items():
         most = RANGES[name][1]

@@ -1,4 +1,4 @@
-"""EnvironmentLock: the conda packages and wheels of a native job. It is the program of such a job, so it is public."""
+"""The locked conda packages and wheels of a native job. The lock is the job's program, so it is public."""
 
 import re
 from typing import Annotated, Final, Literal, TypeAlias
@@ -17,19 +17,19 @@ BIOCONDA: Final = "bioconda"
 CONDA_PACKAGES_MAX = 1024
 CONDA_BYTES_MAX = 4096 * MIB
 PYTHON_VERSIONS = tuple(f"3.{minor}" for minor in range(6, 15))
-"""The minor versions of CPython that a job can bring, the oldest first."""
+"""The minor versions of CPython that a job can lock, oldest first."""
 PYTHON_2_VERSION = "2.7"
-"""From the third edition on, a job can have it as a further program. It gets neither wheels nor the starter."""
+"""From the third edition on, a job can lock Python 2 as an extra program. It gets no wheels and no starter script."""
 C_COMPILER = "gcc_impl_linux-64"
-"""No release has locked it for the second edition."""
+"""The conda package of the C compiler. No release has included it in a lock for the second edition."""
 DEBIAN_SUFFIX = "-debian.conda"
-"""The files of TeX Live stand among the conda packages under such names, so that a lock has one kind of entry."""
+"""The suffix under which Debian's TeX Live files are listed as conda packages, so that a lock has one kind of entry."""
 _FILE_NAME = re.compile(r"([a-z0-9_][a-z0-9_.-]*)-([\w.+!]+)-([\w.+]+)\.(?:conda|tar\.bz2)", re.ASCII)
 
 
 class CondaPackage(Part, frozen=True):
-    """One file of a conda package. It is of conda-forge, unless it `is_bioconda`.
-    A job names no address: each machine asks its own source for that channel."""
+    """One file of a conda package, from conda-forge unless `is_bioconda`. A job names no URL: each machine downloads
+    from the source that it has configured for that channel."""
 
     subdir: Literal["linux-64", "noarch"]
     file_name: Annotated[str, msgspec.Meta(max_length=255)]
@@ -94,7 +94,7 @@ class EnvironmentLock(Value, frozen=True, tag="environment_lock"):
 
     @property
     def python(self) -> str:
-        """The minor version of the job's own Python, such as `3.8`. It is empty if the job brings no Python 3."""
+        """The minor version of the job's own Python, such as `3.8`. It is empty if the job locks no Python 3."""
         return "" if self.conda_python == PYTHON_2_VERSION else self.conda_python
 
     @property

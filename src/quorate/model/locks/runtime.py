@@ -1,5 +1,4 @@
-"""Runtime: an interpreter with its libraries, which providers install once. It is the program of a job that runs a
-script."""
+"""A runtime is an interpreter with its libraries, which providers install once. It is the program of a script job."""
 
 from typing import Annotated
 
@@ -12,11 +11,12 @@ SourceText = Annotated[str, msgspec.Meta(max_length=16 * KIB)]
 
 
 class Runtime(Value, frozen=True, tag="runtime"):
-    """Everything of a runtime that results and fuel depend on. The bytes of this value are the job's program.
+    """All parts of a runtime that results and fuel depend on. The bytes of this value are the job's program.
 
     `module` is the digest of the interpreter. `library` is the digest of its archive of libraries, if they are not
-    inside the module. `prelude` runs once and imports libraries; `image` is the digest of the memory that it leaves.
-    Each run starts from this image, if there is one, and then runs `starter`, which starts the script."""
+    inside the module. `prelude` runs once and imports libraries; `image` is the digest of the memory snapshot taken
+    after it. Each run starts from this snapshot, if there is one, and then runs `starter`, which starts the script.
+    """
 
     size_max = 64 * KIB
 

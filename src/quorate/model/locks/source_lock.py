@@ -1,4 +1,4 @@
-"""SourceLock: the packages of a native job of which some are built from their sources. It is public, like any lock."""
+"""The lock of a native job in which some packages are built from source. It is public, like any lock."""
 
 import re
 from contextlib import suppress
@@ -38,11 +38,11 @@ _BUILT = "-source_0.tar.bz2"
 
 
 class SourceArchive(Part, frozen=True):
-    """The source of one package. A job names no address: each machine asks its own mirror of the `origin`.
+    """The source of one package. A job names no URL: each machine downloads from its own mirror of the `origin`.
 
-    `reference` is empty for CRAN, the release for Bioconductor, OWNER/REPOSITORY/COMMIT for a host of git repositories,
-    and the file's name for PyPI. `folder` is that of the package in a repository, and is empty for its top.
-    One that `is_elsewhere` is from a repository in CRAN's format that only its author knows, so no mirror is asked.
+    `reference` is empty for CRAN, the release for Bioconductor, OWNER/REPOSITORY/COMMIT for a git host, and the file
+    name for PyPI. `folder` is the package's directory in a repository, or empty for the root. `is_elsewhere` marks a
+    package from a CRAN-format repository that only the job's author has configured; no mirror is tried for it.
     """
 
     origin: PublicOrigin
@@ -55,7 +55,7 @@ class SourceArchive(Part, frozen=True):
     is_elsewhere: Annotated[bool, Since(13)] = False
 
     def __post_init__(self) -> None:
-        """The texts are safe as parts of an address or a path. The file has at most 512 MiB."""
+        """The strings are safe as parts of a URL or a path. The file has at most 512 MiB."""
         for field, pattern in (
             ("package", r"[a-z0-9][a-z0-9-]*" if self.is_python else r"[A-Za-z][\w.]*"),
             ("version", r"\d[\w.+!]*" if self.is_python else r"\d+([.-]\d+)*"),
@@ -79,7 +79,7 @@ class SourceArchive(Part, frozen=True):
 
     @property
     def file_name(self) -> str:
-        """That of an R package names the origin too, so that a cache can tell where it has found the file."""
+        """The archive's file name. For an R package it includes the origin, so that a cache records the source."""
         if self.is_python:
             return self.reference
         parts = (self.package, self.version, self.place, self.reference.replace("/", "+"))
@@ -92,8 +92,8 @@ class SourceArchive(Part, frozen=True):
 
 
 class PackageBuild(Part, frozen=True):
-    """One build, whose result must have this `sha256` and size. It sees the R packages that it `needs`, by their conda
-    names, all conda packages of the lock that are neither for R nor built, and its own `wheels`."""
+    """One build, whose result must have this `sha256` and size. The build can use the R packages in `needs` (by conda
+    name), all of the lock's conda packages that are neither for R nor built from source, and its own `wheels`."""
 
     source: SourceArchive
     needs: Annotated[tuple[ShortText, ...], msgspec.Meta(max_length=CONDA_PACKAGES_MAX)]
@@ -115,8 +115,8 @@ class SourceLock(EnvironmentLock, frozen=True, tag="source_lock"):
     builds: Annotated[tuple[PackageBuild, ...], msgspec.Meta(min_length=1, max_length=BUILDS_MAX)]
 
     def __post_init__(self) -> None:
-        """The conda packages, the tools and the results obey the rules of an `EnvironmentLock` together. A build comes
-        after those that it needs, and its wheels obey the rules of a `WheelLock`."""
+        """The conda packages, the tools and the results together obey the rules of an `EnvironmentLock`. A build comes
+        after the builds that it needs, and its wheels obey the rules of a `WheelLock`."""
         EnvironmentLock(conda=self.conda, wheels=self.wheels)
         _sort_into_lock([*self.conda, *self.tools, *(build.result for build in self.builds)], ())
         known = {package.package for package in self.conda}
@@ -129,7 +129,7 @@ class SourceLock(EnvironmentLock, frozen=True, tag="source_lock"):
 
     @property
     def packages(self) -> tuple[CondaPackage | Wheel | SourceArchive, ...]:  # type: ignore[override]
-        """The files that a machine downloads. No result of a build is among them."""
+        """The files that a machine downloads, which exclude the results of builds."""
         wheels = dict.fromkeys((*self.wheels, *(wheel for build in self.builds for wheel in build.wheels)))
         return (*self.conda, *wheels, *self.tools, *(build.source for build in self.builds))
 
@@ -144,7 +144,7 @@ class SourceLock(EnvironmentLock, frozen=True, tag="source_lock"):
 
 
 def make_source(place: SourceOrigin, names: tuple[str, str, str, str], sha256: bytes, size_bytes: int) -> SourceArchive:
-    """Return the source with this `place`. `names` are its package, version, reference and folder."""
+    """Build a `SourceArchive` with the origin `place`. `names` are its package, version, reference and directory."""
     origin: PublicOrigin = "cran" if place == "address" else place
     return SourceArchive(origin, *names, sha256, size_bytes, is_elsewhere=place == "address")
 
@@ -152,7 +152,7 @@ def make_source(place: SourceOrigin, names: tuple[str, str, str, str], sha256: b
 def select_for_build(
     packages: list[CondaPackage], needs: tuple[str, ...], wheels: tuple[Wheel, ...] = ()
 ) -> EnvironmentLock:
-    """Return what a build with these `needs` and `wheels` sees. `packages` are a lock's conda, tools and results."""
+    """Return the packages that one build can use. `packages` are a lock's conda packages, tools and build results."""
     only_if_needed = [one for one in packages if is_r_package(one.package) or one.file_name.endswith(_BUILT)]
     hidden = {one.package for one in only_if_needed} - set(needs)
     return _sort_into_lock([one for one in packages if one.package not in hidden], wheels)
@@ -163,7 +163,7 @@ def is_r_package(name: str) -> bool:
 
 
 def decode_lock(data: bytes) -> EnvironmentLock:
-    """Decode a lock with or without builds. Raises MalformedBytes."""
+    """Decode a lock with or without builds, or raise MalformedBytes."""
     if b"source_lock" in data:
         with suppress(MalformedBytes):
             return decode(data, EnvironmentLock)

@@ -1,4 +1,4 @@
-"""WheelLock: the wheels of a script that runs in real CPython. It is the program of such a job, so it is public."""
+"""The locked wheels of a script that runs in native CPython. The lock is the job's program, so it is public."""
 
 import re
 from typing import Annotated
@@ -15,12 +15,12 @@ _FILE_NAME = re.compile(r"[A-Za-z0-9][\w.]*(-[\w.+!]+){4,5}\.whl", re.ASCII)
 
 
 def is_wheel(dependency: bytes) -> bool:
-    """Any other dependency of a native job, such as a model, becomes a file that is named by its digest in hex."""
+    """Return whether a job's dependency is a wheel. Any other, such as a model, becomes a file named by its digest."""
     return dependency.startswith(b"PK")
 
 
 class Wheel(Part, frozen=True):
-    """One file of a package. A job names no address: each provider asks its own sources."""
+    """One wheel file. A job names no URL: each provider downloads it from its own sources."""
 
     file_name: Annotated[str, msgspec.Meta(max_length=255)]
     sha256: Bytes32

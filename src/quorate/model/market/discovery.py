@@ -10,9 +10,9 @@ import re
 from quorate.errors import InvalidField, TooLarge
 
 WANTED = 64
-"""A node looks until it has so many fitting offers. A network with more members is large: nobody knows everybody."""
+"""A node searches until it has this many matching offers. A network with more members counts as large."""
 KNOWN_MAX = 1_024
-"""Of how many providers a node follows the offers."""
+"""The maximum number of providers whose offers one node tracks."""
 TOPICS_MAX = 256
 REPLY_BYTES_MAX = 16 << 10
 EVERY = "*"

@@ -1,4 +1,4 @@
-"""The messages between friends, and what an operator writes and sees of them (docs/adr/market.md)."""
+"""Messages and API types for friends: nodes whose jobs a provider runs for free or on credit (docs/adr/market.md)."""
 
 from typing import Annotated
 
@@ -11,20 +11,20 @@ FRIENDS_MAX = 64
 
 
 class Tab(Value, frozen=True, tag="tab"):
-    """A provider tells a node that it is a friend, and what it owes there. The node answers with `Vouched`."""
+    """A provider's notice to a node that it is a friend, with its debt. The node responds with `Vouched`."""
 
     owed_micro: Micro
 
 
 class Vouched(Value, frozen=True, tag="vouched"):
-    """All nodes for which the sender vouches now. It bears what they do not pay."""
+    """All nodes for which the sender currently vouches. The sender is liable for their unpaid debts."""
 
     nodes: Annotated[tuple[Node, ...], msgspec.Meta(max_length=FRIENDS_MAX)]
 
 
 class FriendOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`node` is the name or id of a member. Its jobs run `free` here, or on credit until it owes `credit_micro`. With
-    `vouch`, it may use a tenth of this node's credit at others, and this node bears what it does not pay."""
+    """A request to make the member `node` (a name or id) a friend. Its jobs run here for `free`, or on credit up to
+    `credit_micro`. With `vouch`, it may use a tenth of this node's credit at other providers, at this node's risk."""
 
     node: Annotated[str, msgspec.Meta(max_length=128)]
     free: bool = False
@@ -33,15 +33,15 @@ class FriendOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Repayment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The operator notes that `node` has paid back so much, in whatever way."""
+    """The operator's record that `node` has paid back `amount_micro`, by any means."""
 
     node: Annotated[str, msgspec.Meta(max_length=128)]
     amount_micro: int
 
 
 class FriendView(msgspec.Struct, frozen=True):
-    """A friend, a friend's friend, or a node where this one owes. `vouched_by` names who answers for it here. It owes
-    `owes_micro`, and may use `left_micro` more. `you_owe_micro` is that node's own word."""
+    """A friend, a friend's friend, or a node to which this node owes money. `vouched_by` is the friend that is liable
+    for it. It owes `owes_micro`, and may use `left_micro` more. `you_owe_micro` is the debt that it claims from us."""
 
     node: str
     name: str

@@ -1,4 +1,4 @@
-"""The messages of stoppable jobs and of reservations, and what users see of them (docs/adr/market.md)."""
+"""The messages and API types of stoppable jobs and of reservations (docs/adr/market.md)."""
 
 from typing import Literal
 
@@ -20,7 +20,7 @@ STOPPED_UNSAVED = "stopped before the program had saved"
 
 
 class Stopping(Value, frozen=True, tag="stopping"):
-    """A member gives notice: it stops the job at the program's next save, and at the latest after `notice_ms`."""
+    """A member's notice that it will stop the job when the program next saves, and at the latest after `notice_ms`."""
 
     agreement: Hash
     cause: StopCause
@@ -28,15 +28,15 @@ class Stopping(Value, frozen=True, tag="stopping"):
 
 
 class KeepMachines(Value, frozen=True, tag="keep_machines"):
-    """The buyer's node takes an offer of reserved machines, and names the channel that pays for nothing else. It
-    repeats this letter until the end, and pays only while the provider answers."""
+    """The buyer's acceptance of an offer of reserved machines. `channel` is used only to pay for them. The buyer's node
+    repeats this message until the reservation ends, and pays only while the provider responds."""
 
     offer: Hash
     channel: Hash
 
 
 class MachinesKept(Value, frozen=True, tag="machines_kept"):
-    """The provider keeps the machines, unless it gives a `refusal`. It has got `paid_micro` for them."""
+    """The provider's confirmation of a reservation, unless `refusal` is set. It has received `paid_micro` so far."""
 
     offer: Hash
     refusal: Word
@@ -44,7 +44,7 @@ class MachinesKept(Value, frozen=True, tag="machines_kept"):
 
 
 class ReservationWish(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """So many `machines` of one provider that has these `capabilities`. A `from_ms` of 0 is now."""
+    """A request to reserve `machines` machines of one provider with these `capabilities`. `from_ms` 0 means now."""
 
     until_ms: Count
     from_ms: Count = 0
@@ -54,14 +54,14 @@ class ReservationWish(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ReservationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Takes the offer with the id `reservation`. The new `channel` to its provider holds its whole price."""
+    """A request to accept the offer with the id `reservation`. The new `channel` to its provider holds the price."""
 
     reservation: Word
     channel: Word
 
 
 class ReservationView(msgspec.Struct, frozen=True):
-    """`stage` is offered, booking, kept or ended. One machine costs `minute_micro` a minute, used or not."""
+    """A reservation. `stage` is offered, booking, kept or ended. A machine costs `minute_micro` a minute, even idle."""
 
     reservation: str
     stage: str
@@ -77,6 +77,6 @@ class ReservationView(msgspec.Struct, frozen=True):
 
 
 class ReservationList(msgspec.Struct, frozen=True):
-    """Those that have not ended, and those of the last 30 days. The earliest comes first."""
+    """The reservations that have not ended, and those of the last 30 days, earliest first."""
 
     reservations: tuple[ReservationView, ...]

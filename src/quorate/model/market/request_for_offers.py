@@ -1,10 +1,10 @@
-"""Ask: a buyer's node asks providers for offers of their own. There is one round, and no counter-offer
+"""An ask is a buyer's request to providers for individual offers. There is one round, and no counter-offer
 (docs/adr/market.md).
 
     negotiation:  Ask ──▶ AskReply with the offer
     auction:      Ask ──▶ Bid ──▶ BidsClosed ──▶ AskReply with the offer that the bid has sealed
 
-The answers are ordinary offers, which name the ask in `answers`.
+The responses are ordinary offers, which name the ask in their field `answers`.
 """
 
 from typing import Annotated
@@ -18,12 +18,12 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, Bytes32, Count, FuelAmount, Hash, Micro, Ms, Node, Word
 
 BIDS_MAX = 256
-"""Most providers that take part in one ask."""
+"""The maximum number of providers that take part in one ask."""
 
 
 class AskedWork(Part, frozen=True):
-    """What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
-    `run_ms` are the most that one job can be billed for."""
+    """An ask's description of its jobs. It reveals nothing of program or input except the needed `capabilities`. `fuel`
+    and `run_ms` are the most that one job can be billed for."""
 
     capabilities: Words
     privacy: Words
@@ -33,9 +33,9 @@ class AskedWork(Part, frozen=True):
 
 
 class Ask(Value, frozen=True, tag="ask"):
-    """Signed by the buyer's `node`, for so many equal `jobs` of `requester`. Each job has `places` for different
-    operators. A run may cost at most `price_micro`; 0 names no price. Answers and bids must arrive by `closes_ms`, and
-    the offers must be valid until `holds_until_ms`."""
+    """A request for offers, signed by the buyer's `node`, for `jobs` equal jobs of `requester`. Each job needs `places`
+    different operators. A run may cost at most `price_micro`; 0 sets no limit. Responses and bids must arrive by
+    `closes_ms`, and the offers must be valid until `holds_until_ms`."""
 
     network: Hash
     node: Node

@@ -1,4 +1,4 @@
-"""The feed of scores: the ledger's events that change them, from which anybody can recompute them."""
+"""The reputation feed: the ledger events that change operators' scores, from which anyone can recompute the scores."""
 
 from typing import Annotated
 
@@ -10,18 +10,18 @@ from quorate.model.units import Bytes32, Count, Hash, Word
 PAGE_EVENTS = 64
 SCORES_MAX = 4_096
 NEWEST = 1 << 52
-"""A place after the end of every log. Whoever asks for it gets only the published scores."""
+"""A position beyond the end of every log. A request for it returns only the published scores."""
 
 
 class OperatorScore(Part, frozen=True):
-    """The published score of an operator, of 10,000."""
+    """The published score of an operator, out of 10,000."""
 
     operator: Word
     score: Count
 
 
 class AskScores(Value, frozen=True, tag="ask_scores"):
-    """A node asks for the events that change scores, from the place `start` of the log on."""
+    """A request for the events that change scores, from position `start` of the log on."""
 
     network: Hash
     start: Count
@@ -29,9 +29,9 @@ class AskScores(Value, frozen=True, tag="ask_scores"):
 
 
 class ScoreNews(Value, frozen=True, tag="score_news"):
-    """The ledger's answer. The events at `places` come before it, each as a `Proven`. `next` is where to go on. Unless
-    it `is_whole`, the ledger has removed some events after `start`. The last page has the `scores` that have changed
-    since the genesis."""
+    """One page of the response to `AskScores`. The events at the log positions `places` are sent first, each as a
+    `Proven`. The next page starts at `next`. `is_whole` is false if the ledger has removed some events after `start`.
+    The last page has the `scores` that have changed since the genesis."""
 
     network: Hash
     nonce: Bytes32
@@ -43,8 +43,8 @@ class ScoreNews(Value, frozen=True, tag="score_news"):
 
 
 class ScoreChange(msgspec.Struct, frozen=True):
-    """What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty. Only
-    the kind `restored` has a `score`: the one that an appeal has given back."""
+    """What `account`, a machine of `operator`, did according to the event at log position `place`. `job` may be empty.
+    Only the kind `restored` has a `score`: the score after a successful appeal."""
 
     place: int
     operator: str
@@ -55,8 +55,8 @@ class ScoreChange(msgspec.Struct, frozen=True):
 
 
 class ScoreFeed(msgspec.Struct, frozen=True):
-    """One page of the feed. The node has checked each event against a signed checkpoint. Go on at `next`. Unless it
-    `is_whole`, the ledger has removed events before this page. Only the last page has the published `scores`."""
+    """One page of the feed, with each event verified against a signed checkpoint. The next page starts at `next`.
+    `is_whole` is false if the ledger has removed earlier events. Only the last page has the published `scores`."""
 
     changes: tuple[ScoreChange, ...]
     next: int
