@@ -95,12 +95,12 @@ class Contract(Value, frozen=True, tag="contract"):
             "max_cycles": (1, tier_cycles),
             "max_state_bytes": (0, CONTRACT_STATE_MAX),
         }
-        for name, (least, most) in bounds.items():
-            if not least <= getattr(self, name) <= most:
+        for name, (low, high) in bounds.items():
+            if not low <= getattr(self, name) <= high:
                 raise InvalidField(
                     f"the contract's limit {getattr(self, name)} is out of range",
                     field=name,
-                    limit=f"{least} to {most}",
+                    limit=f"{low} to {high}",
                 )
         names = [function.name for function in self.functions]
         if names != sorted(set(names)):

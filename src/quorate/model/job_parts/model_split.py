@@ -58,10 +58,10 @@ def split_lines(terms: SplitTerms | None, wording: Wording = SHOWN) -> tuple[str
     if terms is None:
         return ()
     names = ("cut", "tested" if terms.samples else "untested", terms.mode, *(("follows",) if terms.follows else ()))
-    places = msgspec.structs.asdict(terms) | {
+    values = msgspec.structs.asdict(terms) | {
         "recovered": terms.recovered_percent,
         "epsilon": epsilon_text(terms.epsilon_milli),
         "delta": terms.delta_ppb,
         "follows": terms.follows.hex(),
     }
-    return tuple(wording.say(f"split_{name}", **places) for name in names)
+    return tuple(wording.say(f"split_{name}", **values) for name in names)

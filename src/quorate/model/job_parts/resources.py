@@ -25,12 +25,12 @@ class Resources(Part, frozen=True):
 
     def __post_init__(self) -> None:
         """Each amount is within the bounds of its field."""
-        for name, (least, most) in RANGES.items():
-            if not least <= getattr(self, name) <= most:
+        for name, (low, high) in RANGES.items():
+            if not low <= getattr(self, name) <= high:
                 raise InvalidField(
                     f"the requested amount {getattr(self, name)} is out of range for this resource of a job",
                     field=name,
-                    limit=f"{least} to {most}",
+                    limit=f"{low} to {high}",
                     fix="choose a number in this range",
                 )
 
@@ -47,13 +47,13 @@ PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_uni
 
 def require_time_to_travel(resources: Resources, size_bytes: int, transfer_ms: int) -> None:
     """Raise ContradictoryOptions if the job's bandwidth is too low to transfer `size_bytes` to a member in time."""
-    asked_per_s, least = resources.bandwidth_bytes_per_s, -(-1000 * size_bytes // transfer_ms)
-    if 0 < asked_per_s < least:
+    rate_per_s, rate_min = resources.bandwidth_bytes_per_s, -(-1000 * size_bytes // transfer_ms)
+    if 0 < rate_per_s < rate_min:
         raise ContradictoryOptions(
-            f"{asked_per_s:,} bytes a second is too slow to transfer {size_bytes:,} bytes in {transfer_ms / 1000:g} s",
+            f"{rate_per_s:,} bytes a second is too slow to transfer {size_bytes:,} bytes in {transfer_ms / 1000:g} s",
             field="bandwidth_bytes_per_s",
-            limit=f"at least {least:,}",
-            fix=f"pass --bandwidth-kib {-(-least // KIB)}, or increase --transfer-seconds",
+            limit=f"at least {rate_min:,}",
+            fix=f"pass --bandwidth-kib {-(-rate_min // KIB)}, or increase --transfer-seconds",
         )
 
 
@@ -62,12 +62,12 @@ def asked(amounts: Mapping[str, int | None]) -> Resources:
     for an invalid amount. That includes zero, because a user who does not want a resource omits it."""
     given = {name: amount for name, amount in amounts.items() if amount is not None}
     for name, amount in given.items():
-        most = RANGES[name][1]
-        if type(amount) is not int or not 1 <= amount <= most:
+        high = RANGES[name][1]
+        if type(amount) is not int or not 1 <= amount <= high:
             raise InvalidField(
                 f"{repr(amount)[:40]} is not an integer in the allowed range",
                 field=name,
-                limit=f"1 to {most}",
+                limit=f"1 to {high}",
                 fix="pass an integer, or omit the option",
             )
     return msgspec.structs.replace(PLAIN, **given)

@@ -123,8 +123,8 @@ class SourceLock(EnvironmentLock, frozen=True, tag="source_lock"):
         for build in self.builds:
             WheelLock(wheels=build.wheels)
             if unknown := set(build.needs) - known:
-                said = f"the build of {build.source.package} needs {min(unknown)[:80]!a}, which no earlier entry has"
-                raise InvalidField(said, field="builds")
+                message = f"the build of {build.source.package} needs {min(unknown)[:80]!a}, which no earlier entry has"
+                raise InvalidField(message, field="builds")
             known.add(build.result.package)
 
     @property
