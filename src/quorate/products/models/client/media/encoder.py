@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from quorate.errors import MissingExtra
 
 RATE = 24_000
-"""The format `pcm` has no header, and its readers expect this rate."""
+"""The sample rate in Hz. The format `pcm` has no header, and its readers expect this rate."""
 
 
 class SoundFormat(NamedTuple):
@@ -30,7 +30,7 @@ FORMATS = {
 
 
 class SoundEncoder:
-    """Joins WAV files of one channel and 16 bits. Unless it `is_streamed`, `close` goes back to write the length."""
+    """Encodes 16-bit mono WAV files as one stream. Unless `is_streamed`, `close` seeks back to write the length."""
 
     def __init__(self, name: str, *, is_streamed: bool) -> None:
         try:
@@ -45,7 +45,7 @@ class SoundEncoder:
         self._container.start_encoding()
 
     def add(self, wav: bytes) -> None:
-        """The bytes are a provider's, so FFmpeg gets only their samples."""
+        """Append a WAV file. It comes from an untrusted provider, so FFmpeg receives only its raw samples."""
         import av
 
         with wave.open(io.BytesIO(wav)) as sound:
@@ -60,7 +60,7 @@ class SoundEncoder:
         self._container.close()
 
     def take(self) -> bytes:
-        """What has been written since the last call."""
+        """Return the bytes that were encoded since the last call."""
         new = self._written.getvalue()[self._taken_bytes :]
         self._taken_bytes += len(new)
         return new

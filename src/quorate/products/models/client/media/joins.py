@@ -1,4 +1,4 @@
-"""Finds a second recording behind the first, as `cat` leaves it. Most decoders would stop before it."""
+"""Detects a second recording that was appended to a file, as by `cat`. Most decoders would silently ignore it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SIGNATURES = (
     b"riff\x2e\x91\xcf\x11",  # Wave64
     b"\x30\x26\xb2\x75\x8e\x66\xcf\x11",  # WMA
 )
-"""Each has at least 6 bytes, so that samples hardly hold one by chance."""
+"""Byte strings that mark the start of a file. Each has at least 6 bytes, so that samples rarely match by chance."""
 OVERLAP_BYTES = max(map(len, SIGNATURES))
 
 

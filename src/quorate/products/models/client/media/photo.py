@@ -17,7 +17,7 @@ FORMATS = ("JPEG", "PNG", "WEBP", "AVIF", "GIF", "BMP", "TIFF", "PPM")
 
 
 def square_ppm(source: Saved, size: int, crop_fraction: float, interpolation: str) -> bytes:
-    """Scales the short side to `size / crop_fraction`, and keeps the middle. Raises a UserError."""
+    """Scale the short side to `size / crop_fraction`, and return the central square as PPM. May raise a UserError."""
     with seekable(source) as file:
         photo = _decoded(file, name_of(source))
     width, height = (int(size / crop_fraction) * side // min(photo.size) for side in photo.size)
@@ -51,7 +51,7 @@ def _decoded(file: IO[bytes], name: str) -> Image.Image:
 
 
 def _in_rgb(photo: Image.Image, name: str) -> Image.Image:
-    """As a viewer shows it on white. Pillow alone would clip 16 bits, and show the colours under what is clear."""
+    """Convert to RGB on white. Pillow alone would clip 16-bit values, and expose colours under transparent pixels."""
     if photo.mode.startswith("I;16") or (photo.mode, photo.format) == ("I", "PPM"):
         return photo.convert("I").point(lambda value: value / 257 + 0.5).convert("RGB")
     if photo.mode in ("I", "F"):

@@ -1,4 +1,4 @@
-"""What the decoders of sound yield, and the errors that they share."""
+"""The block type that the audio decoders yield, and the checks and errors that they share."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RATES = range(1_000, 768_001)
 
 
 class Block(NamedTuple):
-    """`samples` lie between -1 and 1, with a column for each channel."""
+    """A block of audio. `samples` range from -1 to 1, with one column for each channel."""
 
     rate: int
     samples: NDArray[np.float32]

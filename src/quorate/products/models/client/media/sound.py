@@ -1,4 +1,4 @@
-"""Turns any recording into 16 kHz mono, and finds the pauses at which to cut it."""
+"""Converts any recording to 16 kHz mono, and finds the pauses at which to split it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PEAK_MAX = 16
 
 
 class Sound:
-    """The samples lie in a temporary file without a name, so hours of them take no memory. Raises a UserError."""
+    """A decoded recording, stored in a temporary file to save memory. Invalid input raises a UserError."""
 
     def __init__(self, source: Saved) -> None:
         name = name_of(source)
@@ -51,7 +51,7 @@ class Sound:
         return os.pread(self._file.fileno(), SAMPLE_BYTES * (end - start), SAMPLE_BYTES * start)
 
     def spans(self, seconds_max: int) -> list[tuple[int, int]]:
-        """Start and end of each piece, in samples. The last one is never a scrap, whose language nobody could tell."""
+        """Return each piece's start and end in samples. The last piece is never too short for language detection."""
         most, cuts = seconds_max * RATE, [0]
         searched = min(SEARCHED, most // 3) // STEP * STEP
         while self.length - cuts[-1] > most:
@@ -84,7 +84,7 @@ def _resampled(blocks: Iterator[samples.Block], name: str) -> Iterator[NDArray[n
 
 
 def _mono(channels: NDArray[np.float32]) -> NDArray[np.float32]:
-    """The mean. A channel in opposite phase to the loudest is inverted first, because the two would cancel."""
+    """Average the channels. A channel in opposite phase to the loudest is inverted first, so they do not cancel."""
     if channels.shape[1] == 1:
         return channels[:, 0]
     centred = channels - channels.mean(axis=0)

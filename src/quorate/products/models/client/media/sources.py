@@ -20,7 +20,7 @@ PIPED_BYTES_MAX = 2048 * MIB
 
 @contextlib.contextmanager
 def seekable(source: Saved) -> Iterator[IO[bytes]]:
-    """Raises UnreadableFile or TooLarge. The file is not empty."""
+    """Open the source as a seekable file. Raise UnreadableFile if it is unreadable or empty, or TooLarge."""
     try:
         with contextlib.ExitStack() as stack:
             yield _opened(source, stack)

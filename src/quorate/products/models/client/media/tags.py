@@ -1,4 +1,4 @@
-"""Skips the tags that programs put before or after sound of any format."""
+"""Skips the metadata tags that programs put before or after audio of any format."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import IO
 
 ID3_HEADER_BYTES = 10
 TRAILER_BYTES_MAX = 512
-"""Room for an ID3v1 tag, or for padding to a whole sector."""
+"""The tolerated trailing bytes: enough for an ID3v1 tag, or for padding to a whole sector."""
 
 
 def after_id3(file: IO[bytes], place: int) -> int:
-    """The end of the ID3v2 tag at `place`, or `place` if none is there."""
+    """Return the offset after the ID3v2 tag at `place`, or `place` itself if no tag is there."""
     file.seek(place)
     head = file.read(ID3_HEADER_BYTES)
     if not re.match(b"ID3[\x02-\x04]\0", head):

@@ -1,4 +1,4 @@
-"""Reads an uncompressed WAV without PyAV. Python's `wave` knows neither floats nor files that came from a pipe."""
+"""Reads an uncompressed WAV without PyAV. Python's `wave` supports neither floats nor files written to a pipe."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Header(NamedTuple):
 
 
 def header_of(file: IO[bytes], name: str, warnings: list[str]) -> Header | None:
-    """Leaves the file at its samples. None means another format, or a compressed WAV."""
+    """Parse the header and seek to the first sample. Return None for another format or a compressed WAV."""
     start = file.read(12)
     if (start[:4], start[8:]) != (b"RIFF", b"WAVE"):
         return None
@@ -65,13 +65,13 @@ def header_of(file: IO[bytes], name: str, warnings: list[str]) -> Header | None:
 
 
 def _is_placeholder(declared: int) -> bool:
-    """A program that writes to a pipe cannot know the size. It declares none, or about the largest."""
+    """Return whether the size is 0 or near the maximum, as written by programs that stream to a pipe."""
     is_largest = any(abs(declared - most) <= PLACEHOLDER_MARGIN for most in (1 << 31, 1 << 32))
     return is_largest or not declared
 
 
 def _is_metadata(file: IO[bytes], place: int, end: int) -> bool:
-    """Whether only chunks and tags follow. A recorder that stops before it updates the header leaves samples there."""
+    """Return whether only chunks and tags follow `place`. An interrupted recorder leaves samples there instead."""
     for _ in range(CHUNKS_MAX):
         file.seek(place)
         place += file.read(1) == b"\0"  # not every writer pads a chunk of odd size

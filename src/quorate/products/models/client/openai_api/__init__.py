@@ -1,1 +1,1 @@
-"""OpenAI's HTTP API over `client.models`. It runs on the buyer's machine, where jobs are sealed. Begin at `app`."""
+"""OpenAI's HTTP API on top of `client.models`. It runs on the buyer's machine, where jobs are sealed. See `app`."""

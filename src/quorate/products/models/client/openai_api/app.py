@@ -1,4 +1,4 @@
-"""The routes, and what each request passes first: the key, and a limit on its size."""
+"""The routes of the OpenAI-compatible server, and the checks of each request's API key and size."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ ROUTES: dict[str, tuple[Callable[[Buyer, Request], Awaitable[Response]], int]] =
     "POST /v1/audio/transcriptions": (transcriptions.transcribe, SOUND_BYTES_MAX),
     "POST /v1/audio/translations": (partial(transcriptions.transcribe, task="translate"), SOUND_BYTES_MAX),
 }
-"""The handler, and the limit of the body."""
+"""For each route, its handler and the maximum size of the request body."""
 
 
 class OpenAiApi:
-    """An ASGI app."""
+    """The ASGI app that serves `ROUTES`."""
 
     def __init__(self, client: Client, key: str) -> None:
         self._client = client
@@ -82,7 +82,7 @@ class OpenAiApi:
         async def handle() -> None:
             made.append(await handler(Buyer(self._client, order), with_body(request, body)))
 
-        await send_until_gone(handle(), request.receive)  # nothing more is bought for a caller that has left
+        await send_until_gone(handle(), request.receive)  # stops buying jobs once the caller disconnects
         if not made:
             raise ClientDisconnect
         order.is_answered = True

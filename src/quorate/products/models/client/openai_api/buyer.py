@@ -1,4 +1,4 @@
-"""What the handler of a request buys with."""
+"""The object through which a request handler chooses a model and buys jobs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Buyer:
-    """Buys the jobs of one request, so that each of its tries gets the same model and the same jobs."""
+    """Buys the jobs of one request, so that each retry of the request gets the same model and the same jobs."""
 
     def __init__(self, client: Client, order: Order) -> None:
         self.models = client.models
@@ -24,13 +24,13 @@ class Buyer:
         self._order = order
 
     async def choose_model(self, task: str, asked: str) -> str:
-        """Return the catalogue's name of the model that the request's `model` stands for."""
+        """Return the catalogue's name for the model that the request names."""
         if not self._order.model:
             self._order.model = await self._resolve_model(task, asked)
         return self._order.model
 
     async def _resolve_model(self, task: str, asked: str) -> str:
-        """A name that stands for the task, such as `whisper-1`, may end with the suffix of full precision."""
+        """Resolve a model name. An alias of a task, such as `whisper-1`, may end in `-float32` for full precision."""
         stem = asked.lower().removesuffix(precision.FULL_SUFFIX)
         is_full = (
             task == precision.TASK and stem != asked.lower() and bool(stem == task or OPENAI_MODEL.fullmatch(stem))
@@ -41,5 +41,5 @@ class Buyer:
         return best_sold(task, precision.narrow_sellers(task, words, (await sellers(self._client)).buyable)).name
 
     def make_terms(self, *, step: int = 0, piece_size: int | None = None) -> Terms:
-        """Return the terms of a purchase. `step` tells the purchases of one stream apart."""
+        """Return the terms of a purchase. `step` distinguishes the successive purchases of one stream."""
         return Terms(key=f"{self._order.key}-{step}", piece_size=piece_size)

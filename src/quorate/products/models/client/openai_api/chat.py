@@ -101,7 +101,7 @@ async def complete(buyer: Buyer, request: Request) -> Response:
 
 
 async def _chunks(generation: Generation, options: StreamOptions) -> Events:
-    """A piece is sent when its job has ended."""
+    """Yield the events of a streamed completion. Each piece of text is sent when its job ends."""
     head: dict[str, Any] = {}
     async with aclosing(generation.buy_pieces()) as pieces:
         async for answer, text in pieces:

@@ -19,10 +19,10 @@ from quorate.products.models.client.openai_api.responses import json_response
 from quorate.products.models.client.published_files import read_settings
 
 TEXTS_MAX = 2048
-"""As at OpenAI."""
+"""The same limit as in OpenAI's API."""
 
 ENCODING = "cl100k_base"
-"""All of OpenAI's embedding models use it, and so does LangChain for a model that it does not know."""
+"""The tokenizer of all OpenAI embedding models. LangChain also uses it for models that it does not recognize."""
 SEND_TEXT = "send strings; in LangChain, pass check_embedding_ctx_length=False to OpenAIEmbeddings"
 
 
@@ -44,7 +44,7 @@ async def embed(buyer: Buyer, request: Request) -> Response:
     truncate = "yes" if asked.truncate else None
     answer = await buyer.models.embed(texts, model=model, terms=buyer.make_terms(), truncate=truncate, format="json")
     output = answer.json()
-    _require_dimensions(asked.dimensions, len(output["vectors"][0]), model)  # the configuration cannot always be had
+    _require_dimensions(asked.dimensions, len(output["vectors"][0]), model)  # config.json may have been unavailable
     vectors = map(_in_base64, output["vectors"]) if asked.encoding_format == "base64" else output["vectors"]
     data = [{"object": "embedding", "index": index, "embedding": vector} for index, vector in enumerate(vectors)]
     usage = {"prompt_tokens": output["tokens"], "total_tokens": output["tokens"]}
@@ -80,11 +80,8 @@ def _in_base64(vector: list[float]) -> str:
     return base64.b64encode(struct.pack(f"<{len(vector)}f", *vector)).decode()
 
 
-# Turns OpenAI's token ids back into text. LangChain sends them instead of the texts to embed.
-
-
 def decode_texts(rows: list[list[int]]) -> list[str]:
-    """Return the text of each list of token ids. It blocks, because tiktoken downloads its vocabulary once."""
+    """Decode token ids, which LangChain sends instead of texts. It may block while tiktoken downloads a vocabulary."""
     encoding = _load_encoding()
     try:
         return [encoding.decode(row, errors="strict") for row in rows]

@@ -14,7 +14,7 @@ from quorate.products.models.client.openai_api.buyer import Buyer
 from quorate_models.chat_request import TOKENS_MAX
 
 FIRST_TOKENS, GROWTH = 16, 3
-"""Each job of a stream reads the prompt and the text so far again, so the pieces grow."""
+"""A stream's first token limit, and its growth factor. Pieces grow because each job rereads all earlier text."""
 TokenCount = Annotated[int, msgspec.Meta(ge=1)]
 
 
@@ -24,7 +24,7 @@ class TextPart(msgspec.Struct):
 
 
 class Message(msgspec.Struct, kw_only=True):
-    """Other fields, such as `name`, have no place in the models' chat template."""
+    """A chat message. Other fields, such as `name`, are ignored, because the chat templates do not use them."""
 
     type: Literal["message"] = "message"
     role: Literal["system", "developer", "user", "assistant"]
@@ -38,7 +38,7 @@ class Message(msgspec.Struct, kw_only=True):
 
 
 class NamedSchema(msgspec.Struct, forbid_unknown_fields=True):
-    """A schema is always enforced, so `strict` changes nothing."""
+    """The JSON Schema of a response format. It is always enforced, so `strict` has no effect."""
 
     schema: dict[str, Any] | None = None
     name: str = ""
@@ -73,7 +73,7 @@ class Generation:
         return await self._buy(self.max_tokens, [])
 
     async def buy_pieces(self) -> AsyncGenerator[tuple[Answer, str], None]:
-        """Yield each job's answer with its new text. Together they have the words that one job would write."""
+        """Yield each job's answer with its new text. Joined, the texts equal the output of a single job."""
         most = min(self.max_tokens, TOKENS_MAX)
         limit = min(FIRST_TOKENS, most)
         written: list[int] = []
@@ -99,14 +99,14 @@ class Generation:
             seed=self.buyer.seed if self.seed is None else self.seed,
             temperature=self.temperature,
             top_p=self.top_p,
-            max_tokens=min(max_tokens, TOKENS_MAX),  # no context is longer, so a higher limit is never reached
+            max_tokens=min(max_tokens, TOKENS_MAX),  # no model's context is longer than this
             format="json",
             schema=self.schema,
         )
 
 
 def settled(text: str, stops: Sequence[str]) -> str:
-    """The start of an unfinished text that no later token changes: its end may be half a character or half a stop."""
+    """Return the prefix of an unfinished text that is final, without a trailing partial character or stop string."""
     text = text.rstrip("\ufffd")
     starts = (at for at in range(len(text)) if any(stop.startswith(text[at:]) for stop in stops))
     return text[: next(starts, None)]

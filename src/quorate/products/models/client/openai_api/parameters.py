@@ -1,4 +1,4 @@
-"""Reads the parameters of a request. Each one is honoured, changes nothing, or is refused by name."""
+"""Parses the parameters of a request. Each one is applied, has no effect, or is rejected with an error naming it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.execute.functions.added.names import names_one_model
 from quorate.execute.functions.catalogue import catalogue, models_of
 
 LABELS = ("user", "metadata", "safety_identifier", "prompt_cache_key", "prompt_cache_retention")
-"""They are for OpenAI's own records, and have no effect on an answer."""
+"""Parameters that only serve OpenAI's own records. They are accepted and ignored."""
 NEUTRAL: dict[str, tuple[object, ...]] = {
     "n": (1,),
     "frequency_penalty": (0,),
@@ -37,7 +37,7 @@ NEUTRAL: dict[str, tuple[object, ...]] = {
     "chunking_strategy": ("auto",),
     "timestamp_granularities[]": ("segment",),
 }
-"""Where a parameter is not supported, these values ask for what happens anyway."""
+"""The values that are accepted for unsupported parameters, because they request the default behaviour."""
 OPENAI_MODEL = re.compile(r"(?:chat)?gpt-.*|o\d.*|whisper-1|tts-1.*|text-embedding-.*")
 _Parameters = TypeVar("_Parameters", bound=msgspec.Struct)
 
@@ -60,7 +60,7 @@ def from_fields(fields: Mapping[str, Any], kind: type[_Parameters]) -> _Paramete
         if name not in (*kind.__struct_fields__, *LABELS) and value not in NEUTRAL.get(name, ()):
             raise InvalidField("these models do not support this parameter", field=name[:60], fix="omit the parameter")
     try:
-        return msgspec.convert(given, kind, strict=False)  # a form has only text
+        return msgspec.convert(given, kind, strict=False)  # form fields are always strings
     except msgspec.ValidationError as fault:
         cause, _, place = str(fault).partition(" - at `$.")
         fix = "see docs/guides/models/openai.md for what is supported"
@@ -68,7 +68,7 @@ def from_fields(fields: Mapping[str, Any], kind: type[_Parameters]) -> _Paramete
 
 
 def model_for(task: str, name: str) -> str:
-    """A name of OpenAI's stands for the best model of the task that is sold."""
+    """Validate a model name and return it. An OpenAI model name maps to `task`, which selects the best model sold."""
     names = [task, *(model.name for model in models_of(task))]
     if name.lower() in names:
         return name.lower()

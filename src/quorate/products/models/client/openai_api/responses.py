@@ -1,4 +1,4 @@
-"""Answers, streams and errors in OpenAI's forms. Each answer names its model and its jobs."""
+"""Builds responses, streams and errors in OpenAI's formats. Each response names its model and its jobs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def origin(answer: Answer) -> dict[str, Any]:
 
 
 def bytes_response(answer: Answer, body: bytes, media_type: str) -> Response:
-    """OpenAI's clients show `x-request-id`."""
+    """Return a response with the model and the jobs in its headers. OpenAI's clients expose `x-request-id`."""
     headers = {"x-request-id": answer.jobs[0], "quorate-jobs": ",".join(answer.jobs), "openai-model": answer.model}
     if answer.precision:
         headers["quorate-precision"] = answer.precision
@@ -42,9 +42,9 @@ def json_response(answer: Answer, fields: dict[str, Any]) -> Response:
 
 
 async def stream_response(events: Events, *, is_numbered: bool = False) -> Response:
-    """Wait for the first event, so that a refusal still has a status.
+    """Start a stream after its first event is ready, so that an early error still gets an HTTP status.
 
-    With `is_numbered`, the stream has the form of the Responses API: each event has a name and a number.
+    With `is_numbered`, the stream has the format of the Responses API: each event has a name and a number.
     """
     numbers = itertools.count()
 
@@ -71,7 +71,8 @@ async def stream_response(events: Events, *, is_numbered: bool = False) -> Respo
 
 
 def error_response(error: QuorateError, status: int = 0) -> Response:
-    """Without the header, OpenAI's clients repeat a failed request twice, and each try may be paid."""
+    """Return an error response that forbids retries. OpenAI's clients would retry twice, and each try may cost
+    money."""
     body = msgspec.json.encode(_error_fields(error))
     return Response(body, status or _status(error), {"x-should-retry": "false"}, JSON)
 

@@ -34,7 +34,7 @@ class TextOptions(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Reasoning(msgspec.Struct, forbid_unknown_fields=True):
-    """The models do not reason, so there is nothing to summarize."""
+    """The `reasoning` parameter. The models do not reason, so `summary` is accepted and ignored."""
 
     effort: Literal["none"] | None = None
     summary: Literal["auto", "concise", "detailed"] | None = None

@@ -27,24 +27,24 @@ KEYS_MAX = 10_000
 
 @dataclass(eq=False)
 class Order:
-    """What all tries of one request share."""
+    """The state that all tries of one request share."""
 
     request_digest: bytes
     key: str = field(default_factory=lambda: secrets.token_hex(16))
     model: str = ""
-    """The model that the first try chose. The best one for sale may be another by the time of a retry."""
+    """The model that the first try chose. By the time of a retry, a different model may be the best on sale."""
     retry_count: int = 0
     open_tries: int = 0
     is_answered: bool = False
 
     @property
     def seed(self) -> int:
-        """The seed of a request that names none. It is part of the job, so each try needs the same."""
+        """The default seed of the request. It is part of the job, so every try needs the same one."""
         return int.from_bytes(hashlib.sha256(f"seed {self.key}".encode()).digest()[:6])
 
 
 class Orders:
-    """The requests that a retry can continue."""
+    """The recent requests that a retry can continue."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._open: list[Order] = []
@@ -73,11 +73,11 @@ class Orders:
             self._ended[order.key] = order
 
     def _find_named(self, name: str, digest: bytes) -> Order:
-        """The key depends only on the header, so it finds its jobs after a restart too."""
+        """Return the order for an explicit idempotency key. It finds the same jobs even after a restart."""
         idempotency.require_valid_key(name)
         key = hashlib.sha256(f"openai api {name}".encode()).hexdigest()
         order = self._named.get(key)
-        if order is None or not order.model:  # a request that was refused before that choice has bought nothing
+        if order is None or not order.model:  # a request that failed before choosing a model has bought nothing
             order = self._named[key] = Order(digest, key)
         if order.request_digest != digest:
             raise IdempotencyConflict(
@@ -88,7 +88,7 @@ class Orders:
         return order
 
     def _find_earlier(self, digest: bytes, retry_count: int) -> Order | None:
-        """Prefer an order whose caller has left. The server may not have seen that yet, or its response was lost."""
+        """Find the order that a retry continues. Prefer one that is unanswered, and whose caller has disconnected."""
         if not retry_count:
             return None
         known = (*self._open, *reversed(list(self._ended.values())))
@@ -97,7 +97,7 @@ class Orders:
 
 
 def _digest_request(route: str, headers: Mapping[str, str], body: bytes) -> bytes:
-    """Leave out the boundary of a form, which a client draws anew for each try."""
+    """Hash a request without its multipart boundary, which the client regenerates for each try."""
     boundary = re.search(r'boundary="?([^";]+)', headers.get("content-type", ""))
     digest = hashlib.sha256(route.encode())
     digest.update(body.replace(b"--" + boundary[1].encode("latin-1"), b"--") if boundary else body)

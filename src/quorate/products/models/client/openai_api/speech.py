@@ -23,7 +23,7 @@ STREAMED_PIECE_CHARACTERS = 300
 Voice = Literal[
     "alloy", "ash", "ballad", "cedar", "coral", "echo", "fable", "marin", "nova", "onyx", "sage", "shimmer", "verse"
 ]
-"""OpenAI's clients must name one. A model has a single voice, and each of these stands for it."""
+"""OpenAI's clients must name a voice. Each model has only one, so all of these names select it."""
 
 
 class SpeechParameters(msgspec.Struct):

@@ -25,11 +25,11 @@ PACKAGES = {
     "PIL": ("pillow", "models"),
     "av": ("av", "sound"),
 }
-"""The package and the extra of each optional module."""
+"""For each optional module, the package that provides it and the extra of Quorate that installs it."""
 
 
 def plan_of(model: CatalogueModel, given: Any, arguments: Sequence[str], piece_size: int | None = None) -> Plan:
-    """Raises a UserError for what the model would refuse, as far as that can be told without it."""
+    """Plan the jobs for an input. Raise a UserError if the model would reject it, as far as local checks can tell."""
     if piece_size is not None and piece_size < 1:
         raise InvalidField(
             f"the model's input cannot be split into chunks of size {piece_size}",

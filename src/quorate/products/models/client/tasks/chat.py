@@ -1,4 +1,4 @@
-"""A conversation is always one job."""
+"""Plans a chat request. A conversation is always one job."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ Conversation = str | Sequence[Mapping[str, str]] | Mapping[str, Any]
 """A question, messages with `role` and `content`, or a whole request with `messages`."""
 SCHEMA = "schema="
 CHARACTERS_PER_UNIT = 8
-"""A token of the prompt has about four characters, and costs half of a written one at most."""
+"""A unit is one generated token. A prompt token has about four characters, and costs at most half a unit."""
 DOUBLING_UNITS = 4000
-"""A token takes longer, the more stand before it."""
+"""The context length at which a token costs twice as much: each token takes longer the more tokens precede it."""
 
 
 def plan(model: CatalogueModel, given: Conversation, words: tuple[str, ...], piece_size: int | None) -> Plan:
-    """The arguments `system`, `stop` and `schema` become part of the request."""
+    """Plan the job. The arguments `system`, `stop` and `schema` are moved into the request."""
     arguments = Arguments(words, {}, "system", "stop", "schema", "seed", "temperature", "top_p", "max_tokens", "format")
     messages = [{"role": "user", "content": given}] if isinstance(given, str) else given
     fields: dict[str, Any] = dict(messages) if isinstance(messages, Mapping) else {"messages": list(messages)}

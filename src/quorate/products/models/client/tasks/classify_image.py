@@ -1,4 +1,4 @@
-"""A photo is one job. Only its scaled pixels are sent, without place or date."""
+"""Plans the classification of a photo as one job. Only scaled pixels are sent, without location or date."""
 
 from __future__ import annotations
 

@@ -19,10 +19,10 @@ PIECE_TEXTS = 2048
 PIECE_CHARACTERS = 200_000
 TEXTS_MAX = 500_000
 OVERHEAD_CHARACTERS = 40
-"""What even an empty text costs."""
+"""The fixed cost of each text, expressed in characters."""
 VECTOR_BYTES_MAX = {"npy": 4 * KIB, "json": 16 * KIB}
 WIDE_VECTOR_BYTES_MAX = {"npy": 4 * KIB, "json": 26 * KIB}
-"""An added model may have 1,024 dimensions."""
+"""The limits for models that providers have added, which may have up to 1,024 dimensions."""
 
 
 class _Vectors(msgspec.Struct):
@@ -31,7 +31,7 @@ class _Vectors(msgspec.Struct):
 
 
 def plan(model: CatalogueModel, given: Sequence[str], words: tuple[str, ...], piece_size: int | None) -> Plan:
-    """One string has a text on each line, or with input=json a list of them."""
+    """Plan the batches. A single string holds one text per line, or a JSON list of texts with input=json."""
     arguments = Arguments(words, {}, "input", "truncate", "format")
     arguments.choice("truncate", "no", "yes")
     form = arguments.choice("format", "npy", "json")
@@ -91,7 +91,7 @@ def _join_json(outputs: Sequence[bytes], counts: list[int]) -> Iterator[bytes]:
 
 
 def _join_arrays(outputs: Sequence[bytes], counts: list[int]) -> Iterator[bytes]:
-    """Only the one expected header is accepted, so no provider's header is parsed."""
+    """Concatenate .npy arrays. Each untrusted header is compared with the expected bytes instead of being parsed."""
     header_bytes = len(_npy_header(0, 0))
     width = (len(outputs[0]) - header_bytes) // (4 * counts[0])
     yield _npy_header(sum(counts), width)

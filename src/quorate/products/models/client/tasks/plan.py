@@ -1,4 +1,4 @@
-"""The jobs that one input needs."""
+"""A plan: the jobs that one input needs, and how their outputs are joined."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ class Piece(NamedTuple):
 
     read: Callable[[], bytes]
     units: float
-    """Its work, in the unit of the model's `cpu_ms_per_unit`."""
+    """The amount of work, in the unit of the model's `cpu_ms_per_unit`."""
     output_bytes: int = MIB
     sound_ms: int = 0
-    """The sound that it is billed for: exact for a recording, and the most for speech that is yet to be made."""
+    """The billed length of audio: exact for a recording, and an upper bound for speech that is yet to be generated."""
     texts_before: int = 0
 
 
@@ -37,13 +37,14 @@ class Plan:
     pieces: Sequence[Piece]
     join: Callable[[Sequence[bytes], int], bytes | Iterable[bytes]] | None = None
     media_type: str = ""
-    """Of an output that is no text."""
+    """The media type of the output, if it is not text."""
     warnings: tuple[str, ...] = ()
-    """About the input."""
+    """Warnings about the input."""
     check: Callable[[Sequence[bytes], int], Iterable[str]] | None = None
-    """Takes what `join` takes, and gives warnings about the output."""
+    """Returns warnings about the output. Like `join`, it takes the outputs and the index of their first piece."""
     new_argument: str = ""
-    """An argument that the model of an earlier release lacks. It would refuse the job, and still be paid."""
+    """An argument in use that earlier releases lack. Their build of the model would reject the job and still be
+    paid."""
 
     def answer(self, outputs: Sequence[bytes], bought: Sequence[Bought] = (), first: int = 0) -> Answer:
         parts = self._joined(outputs, first)
@@ -51,7 +52,7 @@ class Plan:
         return Answer(self.model.name, parts, tuple(bought), (*self.warnings, *doubts))
 
     def _joined(self, outputs: Sequence[bytes], first: int) -> Sequence[bytes]:
-        """The outputs of the pieces from `first` on, as one. That of a single job stays as it was voted on."""
+        """Join the outputs of the pieces from `first` on. The output of a plan with one job is left unchanged."""
         if len(self.pieces) == 1 or self.join is None:
             return (outputs[0],)
         try:
