@@ -19,14 +19,14 @@ FORMATS = ("JPEG", "PNG", "WEBP", "AVIF", "GIF", "BMP", "TIFF", "PPM")
 def square_ppm(source: Saved, size: int, crop_fraction: float, interpolation: str) -> bytes:
     """Scale the short side to `size / crop_fraction`, and return the central square as PPM. May raise a UserError."""
     with seekable(source) as file:
-        photo = _decoded(file, name_of(source))
+        photo = _decode_photo(file, name_of(source))
     width, height = (int(size / crop_fraction) * side // min(photo.size) for side in photo.size)
     scaled = photo.resize((width, height), Image.Resampling[interpolation.upper()])
     left, top = round((width - size) / 2), round((height - size) / 2)
     return b"P6\n%d %d\n255\n" % (size, size) + bytes(scaled.crop((left, top, left + size, top + size)).tobytes())
 
 
-def _decoded(file: IO[bytes], name: str) -> Image.Image:
+def _decode_photo(file: IO[bytes], name: str) -> Image.Image:
     too_large = TooLarge(f"{name} has more than {MEGAPIXELS_MAX} megapixels", field="input", fix="scale it down")
     try:
         with warnings.catch_warnings(action="ignore"):
@@ -44,8 +44,8 @@ def _decoded(file: IO[bytes], name: str) -> Image.Image:
     except Image.DecompressionBombError:
         raise too_large from None
     except Image.UnidentifiedImageError:
-        said = f"{name} is not an image in a supported format"
-        raise UnreadableFile(said, field="input", limit=", ".join(FORMATS), fix="save it as JPEG") from None
+        message = f"{name} is not an image in a supported format"
+        raise UnreadableFile(message, field="input", limit=", ".join(FORMATS), fix="save it as JPEG") from None
     except (OSError, ValueError, SyntaxError, EOFError, RuntimeError):
         raise UnreadableFile(f"{name} is truncated or damaged", field="input", fix="copy the file again") from None
 
@@ -55,8 +55,8 @@ def _in_rgb(photo: Image.Image, name: str) -> Image.Image:
     if photo.mode.startswith("I;16") or (photo.mode, photo.format) == ("I", "PPM"):
         return photo.convert("I").point(lambda value: value / 257 + 0.5).convert("RGB")
     if photo.mode in ("I", "F"):
-        said = f"{name} has 32 bits per pixel, so its brightness scale is unknown"
-        raise UnreadableFile(said, field="input", fix="save it with 8 or 16 bits per channel")
+        message = f"{name} has 32 bits per pixel, so its brightness scale is unknown"
+        raise UnreadableFile(message, field="input", fix="save it with 8 or 16 bits per channel")
     if photo.has_transparency_data:
         photo = Image.alpha_composite(Image.new("RGBA", photo.size, "white"), photo.convert("RGBA"))
     return photo.convert("RGB")

@@ -52,14 +52,14 @@ class Sound:
 
     def spans(self, seconds_max: int) -> list[tuple[int, int]]:
         """Return each piece's start and end in samples. The last piece is never too short for language detection."""
-        most, cuts = seconds_max * RATE, [0]
-        searched = min(SEARCHED, most // 3) // STEP * STEP
-        while self.length - cuts[-1] > most:
-            end = min(cuts[-1] + most, self.length - searched)
-            cuts.append(self._pause(end - searched, end))
+        length_max, cuts = seconds_max * RATE, [0]
+        searched = min(SEARCHED, length_max // 3) // STEP * STEP
+        while self.length - cuts[-1] > length_max:
+            end = min(cuts[-1] + length_max, self.length - searched)
+            cuts.append(self._find_pause(end - searched, end))
         return list(itertools.pairwise([*cuts, self.length]))
 
-    def _pause(self, start: int, end: int) -> int:
+    def _find_pause(self, start: int, end: int) -> int:
         steps = np.frombuffer(self.pcm(start, end), "<i2").astype(np.int64).reshape(-1, STEP)
         energy = np.convolve((steps**2).sum(axis=1), np.ones(PAUSE_STEPS, np.int64), "valid")
         return end - (int(energy[::-1].argmin()) + PAUSE_STEPS // 2) * STEP

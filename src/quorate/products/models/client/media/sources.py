@@ -24,14 +24,14 @@ def seekable(source: Saved) -> Iterator[IO[bytes]]:
     try:
         with contextlib.ExitStack() as stack:
             yield _opened(source, stack)
-    except OSError as fault:
-        if fault.errno == errno.ENOSPC:
+    except OSError as error:
+        if error.errno == errno.ENOSPC:
             raise DiskFull(
                 "there is not enough free disk space to decode the input",
                 fix="set TMPDIR to a directory on a larger disk",
             ) from None
-        said = f"{name_of(source)}: {fault.strerror}"
-        raise UnreadableFile(said, field="input", fix="pass a file that you can read") from None
+        message = f"{name_of(source)}: {error.strerror}"
+        raise UnreadableFile(message, field="input", fix="pass a file that you can read") from None
 
 
 def _opened(source: Saved, stack: contextlib.ExitStack) -> IO[bytes]:

@@ -66,7 +66,7 @@ def header_of(file: IO[bytes], name: str, warnings: list[str]) -> Header | None:
 
 def _is_placeholder(declared: int) -> bool:
     """Return whether the size is 0 or near the maximum, as written by programs that stream to a pipe."""
-    is_largest = any(abs(declared - most) <= PLACEHOLDER_MARGIN for most in (1 << 31, 1 << 32))
+    is_largest = any(abs(declared - limit) <= PLACEHOLDER_MARGIN for limit in (1 << 31, 1 << 32))
     return is_largest or not declared
 
 

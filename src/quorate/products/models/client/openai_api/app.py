@@ -62,8 +62,8 @@ class OpenAiApi:
         with ExitStack() as held, suppress(ClientDisconnect):
             try:
                 response = await self._respond(Request(scope, receive), held)
-            except MultiPartException as fault:
-                response = error_response(InvalidField(fault.message, field="body", fix="send a form with one file"))
+            except MultiPartException as invalid:
+                response = error_response(InvalidField(invalid.message, field="body", fix="send a form with one file"))
             except QuorateError as error:
                 response = error_response(error)
             await response(scope, receive, send)

@@ -74,21 +74,21 @@ class Generation:
 
     async def buy_pieces(self) -> AsyncGenerator[tuple[Answer, str], None]:
         """Yield each job's answer with its new text. Joined, the texts equal the output of a single job."""
-        most = min(self.max_tokens, TOKENS_MAX)
-        limit = min(FIRST_TOKENS, most)
+        tokens_max = min(self.max_tokens, TOKENS_MAX)
+        limit = min(FIRST_TOKENS, tokens_max)
         written: list[int] = []
         sent = 0
         while True:
             answer = await self._buy(limit, written)
             output = answer.json()
             written = output["tokens"]
-            goes_on = output["finish_reason"] == "length" and len(written) == limit < most
+            goes_on = output["finish_reason"] == "length" and len(written) == limit < tokens_max
             text = settled(output["text"], self.stops) if goes_on else output["text"]
             yield answer, text[sent:]
             if not goes_on:
                 return
             sent = len(text)
-            limit = min(GROWTH * limit, most)
+            limit = min(GROWTH * limit, tokens_max)
 
     async def _buy(self, max_tokens: int, written: list[int]) -> Answer:
         fields = {"messages": [one.plain() for one in self.messages], "stop": list(self.stops), "written": written}

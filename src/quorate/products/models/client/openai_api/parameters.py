@@ -61,8 +61,8 @@ def from_fields(fields: Mapping[str, Any], kind: type[_Parameters]) -> _Paramete
             raise InvalidField("these models do not support this parameter", field=name[:60], fix="omit the parameter")
     try:
         return msgspec.convert(given, kind, strict=False)  # form fields are always strings
-    except msgspec.ValidationError as fault:
-        cause, _, place = str(fault).partition(" - at `$.")
+    except msgspec.ValidationError as error:
+        cause, _, place = str(error).partition(" - at `$.")
         fix = "see docs/guides/models/openai.md for what is supported"
         raise InvalidField(cause[:200], field=place.rstrip("`") or "body", fix=fix) from None
 

@@ -42,14 +42,14 @@ def plan_of(model: CatalogueModel, given: Any, arguments: Sequence[str], piece_s
         plan = PLANNERS[model.task](model, given, tuple(arguments), piece_size)
         require_fit(plan)
         return plan
-    except ImportError as fault:
-        if fault.name not in PACKAGES:
+    except ImportError as error:
+        if error.name not in PACKAGES:
             raise
-        raise MissingExtra(*PACKAGES[fault.name]) from None
+        raise MissingExtra(*PACKAGES[error.name]) from None
     except UnicodeError:
         raise InvalidField(
             "the input or an argument is not valid UTF-8", field=model.name, fix="save it as UTF-8"
         ) from None
-    except ValueError as fault:
-        cause, fix = cause_and_fix(str(fault))
+    except ValueError as error:
+        cause, fix = cause_and_fix(str(error))
         raise InvalidField(cause, field=model.name, fix=fix) from None

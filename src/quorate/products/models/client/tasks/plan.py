@@ -68,9 +68,9 @@ class Plan:
             ) from None
 
 
-def require_characters(count: int, most: int) -> None:
-    if count > most:
-        raise ValueError(f"the text has {count:,} characters; fix: send at most {most:,} at a time")
+def require_characters(count: int, count_max: int) -> None:
+    if count > count_max:
+        raise ValueError(f"the text has {count:,} characters; fix: send at most {count_max:,} at a time")
 
 
 def mono_wav(parts: Iterable[bytes], rate: int) -> bytes:
