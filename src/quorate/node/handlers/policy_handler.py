@@ -1,4 +1,4 @@
-"""The handler for policies: it adopts them, and asks them who may read which result through the API."""
+"""Handles API requests for policies, and enforces the policies on who may read which result through the API."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from quorate.texts.signed import read_signed
 
 
 class PolicyHandler:
-    """`jobs` is the handler of the requester's role, if the node has that role."""
+    """Lists, adopts and enforces a node's policies. `jobs` is None unless the node is a requester."""
 
     def __init__(self, node: Node, log: AccessLog, jobs: JobHandler | None) -> None:
         self._node = node
@@ -40,18 +40,18 @@ class PolicyHandler:
         return PolicyList(tuple(view_of(self.book, digest) for digest in in_force))
 
     async def adopt(self, envelope: bytes) -> PolicyView:
-        """Returns when the text is on the disk. The same text again changes nothing."""
+        """Adopt a signed policy, and return once it is saved. Adopting the same policy again changes nothing."""
         text, policies = read_signed(envelope, None), self._node.policies
         async with self._one_at_a_time:
             now_ms = self._node.ports.clock.now_ms()
             self.book.checked(text, now_ms, policies.resolver(now_ms))
-            # Before the save, so that a caller who hangs up cannot leave disk and memory different.
+            # Update memory before the save, so that a cancelled request cannot leave disk and memory different.
             policies.book = self.book.taking(text)
             await in_turn(self._node.put, lambda turn: turn.save(*ROW, self.book.to_bytes()))
             return view_of(self.book, text.digest)
 
     async def reading(self, scope: Scope, caller: Caller, run: Callable[[Any], Awaitable[Any]], ask: Any) -> Any:
-        """Runs an endpoint, if the policy lets the caller read the results that it names."""
+        """Call the endpoint `run`, or raise NotAllowed if the caller may not read a result that the request names."""
         if self._jobs is not None and (named := _results_named(self._jobs, scope, ask)):
             reader = reader_facts(caller, self.book, self._node.policies.of_person, self._node.ports.clock.now_ms())
             for job in named:
@@ -70,5 +70,5 @@ def _results_named(jobs: JobHandler, scope: Scope, ask: Any) -> list[JobId]:
         return [JobId(job) for job in ask.jobs] if ask.results else []
     if scope is not Scope.RESULTS_READ or not (name := getattr(ask, "job", "")):
         return []
-    is_id = not name.strip("0123456789abcdef")  # if not, the endpoint refuses it
+    is_id = not name.strip("0123456789abcdef")  # the endpoint itself rejects an invalid id
     return [state.job_id for state in islice(jobs.beginning(name), 2)] if is_id else []

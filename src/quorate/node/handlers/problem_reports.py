@@ -1,7 +1,7 @@
 """Shares the codes of a node's problems with the other members, for `quorate network members`.
 
-The codes are a response of the discovery, so nodes of earlier releases never see them. Like all such responses they
-are unsigned hints, and nothing is decided by them. A node without problems does not respond.
+The codes are served through peer discovery, so nodes of earlier releases never see them. Like all discovery responses
+they are unsigned hints, and no decision depends on them. A node without problems does not respond.
 """
 
 from __future__ import annotations

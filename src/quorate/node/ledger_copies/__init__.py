@@ -1,2 +1,1 @@
-"""Copies of a sequencer's store on members: its `journal` of changes, their `format`, the sequencer's `copier`, and a
-member's `keeper`."""
+"""Replicates a sequencer's store to members, so that the ledger survives the loss of the server."""

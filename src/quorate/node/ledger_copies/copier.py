@@ -1,8 +1,8 @@
-"""The sequencer's side: it copies its store to members, and delays its responses until they have saved it.
+"""Copies the sequencer's store to members, and delays the sequencer's responses until they have saved the changes.
 
-Responses wait for all *keepers*: the members whose copy has caught up. One that is away or slow is dropped, and the
-others save that before the next response. Every member gets a *notice* of who the keepers are, so it can expose an
-outdated copy, and tell a replaced sequencer of its successor (docs/adr/ledger.md).
+Responses wait for all *keepers*: the members whose copy is up to date. An offline or slow keeper is dropped, and the
+others save that fact before the next response. Every member stores a *notice* that lists the keepers, so it can reveal
+an outdated copy, and show a replaced sequencer that it has a successor (docs/adr/ledger.md).
 """
 
 from __future__ import annotations
@@ -47,30 +47,30 @@ KEEPERS = 2
 WAIT_MS = 3_000
 """How long a member may delay a response."""
 SLOW_MS = 250
-"""A keeper that often needs longer is replaced, if the other one is quick and a further member is free."""
+"""A keeper that often takes longer is replaced, if the other keeper is fast and another member is available."""
 REST_MS_MIN = 10_000
 REST_MS_MAX = 600_000
-"""Nothing waits for a member that was too slow, for a time that doubles within these limits."""
+"""The limits of the exponential backoff during which no response waits for a member that was too slow."""
 SURVEY_MS = 5_000
-"""How long a recovered sequencer gives all members to connect and show a newer copy."""
+"""How long a recovered sequencer waits for members to connect and report a newer copy."""
 LOOK_MS = 200
 REQUEST_S = 10
 KEEPER_POLL_MS = 10_000
 MEMBER_POLL_MS = 60_000
 SLACK_BYTES = 256 * MIB
-"""A copy also has deleted rows, so it begins again at twice its first size plus this."""
+"""A copy accumulates old rows, so it is rewritten when it exceeds twice its initial size plus this."""
 BATCH_BYTES = 4 * PIECE_BYTES_MAX
 NAMES_SHOWN = 5
 NO_COPY = "no copy on another machine, so the network would not survive the loss of its server"
 
 
 class _Interrupted(Exception):
-    """A member has not saved a request, so the sequencer must ask what it has."""
+    """A member did not apply a request, so the sequencer must query the member's state again."""
 
 
 @dataclass(eq=False)
 class _Link:
-    """One connection to a member. `kept` is its last response, and `position` that of its complete copy."""
+    """A connection to a member. `kept` is its last response, and `position` the last save in its complete copy."""
 
     member: NodeId
     wake: asyncio.Event = field(default_factory=asyncio.Event)
@@ -85,9 +85,11 @@ class _Link:
 
 
 class Copier:
-    """While it `is_held`, the sequencer makes no block and sends no proof. `take_consent` returns whether the operator
-    has just told it to stop waiting for members. `on_replaced` is called when it learns of a successor.
-    Without a recovery file there can be none, so `may_have_successor` is false, and a start waits for nobody."""
+    """Replicates the store. While `is_held`, the sequencer is paused: it makes no blocks and sends no proofs.
+
+    `take_consent` returns whether the operator has just run `quorate ledger continue`. `on_replaced` is called when a
+    successor is detected. Without a recovery file, `may_have_successor` is false and startup waits for nobody.
+    """
 
     def __init__(self, node: Node, store: JournaledStore, read_height: Callable[[], int]) -> None:
         self._read_height = read_height
@@ -105,7 +107,7 @@ class Copier:
         self._highest_generation = self._generation
         self._origin = self._settings.confirmed_origin
         self._last_mark: Mark | None = None
-        """The last that members have heard from the lost server, if it is later than the recovered copy."""
+        """The newest mark of the lost server that members report, if it is later than the recovered copy."""
         self._is_announcing = False
         self._is_replaced = self._settings.is_replaced
         self._ahead: set[NodeId] = set()
@@ -130,14 +132,14 @@ class Copier:
         return self._is_starting or self._is_replaced or bool(self._ahead)
 
     async def run(self) -> None:
-        """Follow the members that come and go, for as long as the node runs."""
+        """Track connecting members and choose keepers, until the node stops or this sequencer is replaced."""
         node = self._node
         while not rules_among([node.members.protocol]).copies_ledger:
             await asyncio.sleep(LOOK_MS / 1000)
         self._store.is_recording = True
-        if not self._store.position:  # a copy continues from a recorded save
+        if not self._store.position:  # a copy can only resume from a journaled save
             await node.disk.save({SETTINGS: pack(self._settings)}, ())
-        self.take_consent()  # one that is left from an earlier start does not count
+        self.take_consent()  # discard a consent left from an earlier run
         if self._settings.origin:
             self._origin = replace(self._settings.origin, height=self._read_height())
         began_ms = node.now()
@@ -163,7 +165,7 @@ class Copier:
     # Responses
 
     async def await_copies(self, turn: Turn) -> None:
-        """Wait until the messages of a saved turn may leave. If the sequencer stays held, remove them."""
+        """Wait until the keepers have saved this turn. If the sequencer stays paused, drop the turn's messages."""
         node = self._node
         position = self._store.position
         until_ms = node.now() + WAIT_MS
@@ -173,8 +175,8 @@ class Copier:
                 await self._await_progress()
             if receivers and self._store.is_recording:
                 await self._await_members(position, receivers)
-                # A member that does not respond may follow a successor. It may also run an earlier release, and must
-                # then hear of the upgrade.
+                # Drop messages to unresponsive members, which may follow a successor. Keep MemberNews, because such a
+                # member may instead run an earlier release and need the upgrade notification.
                 silent = {one for one in receivers if not self._has_responded(one)}
                 turn.later = [one for one in turn.later if one.to not in silent or isinstance(one.value, MemberNews)]
             if self.is_held:
@@ -184,7 +186,7 @@ class Copier:
         node = self._node
         until_ms = node.now() + WAIT_MS
         while not self.is_held:
-            # The other keepers must know of a dropped one, or a recovery would take its copy for complete.
+            # Save any dropped keeper to the others, or a recovery would treat its copy as complete.
             await self._save_settings()
             position = max(position, self._changed_position)
             late = {one for one in self.keepers if one not in self._links or self._links[one].position < position}
@@ -209,7 +211,7 @@ class Copier:
         async with self._saving:
             while self._settings != (settings := self._build_settings()):
                 await self._node.disk.save({SETTINGS: pack(settings)}, ())
-                if self._settings.keepers and not settings.keepers:  # they may follow a successor, so ask everybody
+                if self._settings.keepers and not settings.keepers:  # they may follow a successor; re-query all
                     for link in self._links.values():
                         link.has_responded = False
                 self._settings = settings
@@ -220,10 +222,10 @@ class Copier:
         origin = self._settings.origin if self._is_starting else None
         return CopySettings(self._generation, tuple(sorted(self.keepers)), origin, self._is_replaced, self._origin)
 
-    # The start
+    # Startup
 
     def _try_start(self, waited_ms: int) -> None:
-        """A recovery tells all keepers, and any other start asks one of them, which exposes a successor."""
+        """Resume once it is safe. A recovery must notify all keepers; a normal start needs one keeper's response."""
         origin = self._settings.origin
         if self._ahead or self._ran_alone() or (self._list_awaited() and (origin or self.may_have_successor)):
             return
@@ -236,7 +238,7 @@ class Copier:
         self._resume()
 
     async def _give_up_newer_copies(self) -> None:
-        """Continue on the operator's word. A copy that was ahead then belongs to an earlier generation."""
+        """Resume at the operator's request. If a copy was ahead, start a new generation that supersedes it."""
         log.warning("the operator lets the ledger continue without the confirmation of its keepers")
         if self._ahead:
             self._origin = None
@@ -248,7 +250,7 @@ class Copier:
     def _resume(self) -> None:
         self._is_starting = False
         _wake(self._links.values())
-        self._node.put(lambda turn: None)  # the end of this turn closes the agreements that became overdue meanwhile
+        self._node.put(lambda turn: None)  # an empty turn closes the agreements that became overdue meanwhile
 
     def _list_witnesses(self) -> set[NodeId]:
         witnesses = set(self.keepers)
@@ -257,17 +259,17 @@ class Copier:
         return witnesses & self._node.members.ids
 
     def _ran_alone(self) -> bool:
-        """Return whether the lost server ended without a keeper that the recovered ledger knows."""
+        """Return whether none of the lost server's last keepers is a member in the recovered ledger."""
         return self._last_mark is not None and self._node.members.ids.isdisjoint(self._last_mark.keepers)
 
     def _list_awaited(self) -> set[NodeId]:
-        """Return the members that the start still waits for. One that has lost its copy cannot confirm anything."""
+        """Return the members that startup still waits for. A member that has lost its copy cannot confirm anything."""
         witnesses = self._list_witnesses()
         silent = {one for one in witnesses if one not in self._links or self._links[one].mark is None}
         return silent if self._settings.origin or silent == witnesses else set()
 
     def _judge(self, member: NodeId, seen: Mark) -> None:
-        """Hold the sequencer if a mark proves that its store is not the newest."""
+        """Pause the sequencer if the mark `seen` proves that its store is not the newest."""
         settings = self._settings
         if seen.generation // GENERATIONS_OF_SERVER > settings.generation // GENERATIONS_OF_SERVER:
             self._is_replaced = True
@@ -275,7 +277,7 @@ class Copier:
             self._highest_generation = max(self._highest_generation, seen.generation)
             self._ahead.add(member)
         elif seen.generation == settings.generation:
-            # A store that was set back may have made as many other saves since.
+            # A store restored from an old backup may have reached the same position with different saves.
             has_diverged = self._store.identify_save(seen.position) not in (None, seen.save)
             if has_diverged or seen.position > self._store.position:
                 self._ahead.add(member)
@@ -295,7 +297,7 @@ class Copier:
             self._node.spawn_contained(member, self._serve(self._links[member]))
 
     def _on_hello(self, message: Message, turn: Turn) -> None:
-        if link := self._links.get(message.sender):  # it may have restarted, and forgotten the status
+        if link := self._links.get(message.sender):  # it may have restarted and lost the status
             link.wake.set()
 
     def _choose_members(self) -> None:
@@ -327,7 +329,7 @@ class Copier:
         )
 
     def _rank(self, link: _Link) -> tuple[bool, bool, bool, NodeId]:
-        """Prefer other machines, then providers, which are seldom switched off, then those that have a copy."""
+        """Return a sort key that prefers other machines, then providers (rarely off), then members with a copy."""
         member = self._node.members.get(link.member)
         return self._is_beside(link), not (member and member.role == "provider"), link.mark is None, link.member
 
@@ -350,7 +352,7 @@ class Copier:
         if link := self._links.get(member):
             link.is_chosen = False
 
-    # One member
+    # Updating one member
 
     async def _serve(self, link: _Link) -> None:
         while self._links.get(link.member) is link and not self._is_replaced:
@@ -363,7 +365,7 @@ class Copier:
                 await asyncio.sleep(1)
             else:
                 await set_within(link.wake, KEEPER_POLL_MS if link.is_chosen else MEMBER_POLL_MS)
-                # A poll tells how far the ledger and its copies are, so any member can expose a copy that lacks blocks.
+                # Renew the notice with the current position, so that any member can reveal a copy that lacks blocks.
                 if not link.wake.is_set() and link.polled_position != self._store.position:
                     link.polled_position = self._store.position
                     link.noticed = None
@@ -402,11 +404,11 @@ class Copier:
         if link.position != mark.position:
             raise _Interrupted
         if link.is_chosen:
-            # Responses have not waited for a new keeper so far, so its copy counts only from the present save on.
+            # Earlier responses did not wait for a new keeper, so its copy counts only from the current save on.
             self.keepers[link.member] = max(self.keepers.get(link.member, store.position), mark.position)
 
     def _is_bloated(self, stream: Stream) -> bool:
-        """Return whether a copy should begin again. Only one does at a time."""
+        """Return whether a copy is so large that it should be rewritten. Only one is rewritten at a time."""
         is_calm = all(link.member in self.keepers for link in self._chosen)
         return is_calm and stream.size_bytes > 2 * stream.first_bytes + SLACK_BYTES
 
@@ -434,7 +436,7 @@ class Copier:
         )
 
     async def _request(self, link: _Link, *, notice: bytes = b"", piece: CopyPiece | None = None) -> None:
-        """Send one request, and judge the response. Raises _Interrupted unless the member has done what it asks."""
+        """Send one request, and check the marks in the response. Raise _Interrupted if it was not applied."""
         after = link.kept.latest if link.kept and (notice or piece) else None
         if self._is_replaced or (after and not self._may_write()):
             raise _Interrupted
@@ -462,7 +464,7 @@ class Copier:
     # The status
 
     def _describe(self, waited_ms: int) -> tuple[str, str]:
-        """Return where the ledger has copies, or else why it is held and what ends that."""
+        """Return a status text and a fix: where the ledger has copies, or else why it is paused and how to resume."""
         is_recovery = self._settings.origin is not None
         if self._ahead:
             fix = "stop this server, and run quorate network recover with the newest copy"

@@ -1,7 +1,7 @@
-"""The format of a copy, and how a store is rebuilt from one.
+"""The format of a copy of the sequencer's store, and how a store is rebuilt from such a copy.
 
-A copy is a stream of encrypted batches of rows, cut into pieces. Later rows replace earlier ones. An encrypted mark
-commits to all pieces before it, so a member can withhold the end of its copy, but cannot read or change it.
+A copy is a stream of encrypted batches of rows, cut into pieces. Later rows replace earlier ones. An encrypted `Mark`
+holds a hash of all pieces before it, so a member can truncate its copy, but cannot read or change it.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ PIECE = "copy_piece"
 HEAD = ("copy_head", b"head")
 SETTINGS = ("copy_settings", b"settings")
 GENERATIONS_OF_SERVER = 1000
-"""A recovery begins at a multiple of this. The numbers between are for a server that gives up a newer copy."""
+"""A recovery starts at a multiple of this. A server that overrides a newer copy uses the numbers in between."""
 _LENGTH_BYTES = 8
 _SAVE_BYTES = 16 * PIECE_BYTES_MAX
 
 
 class Stream(msgspec.Struct, frozen=True):
-    """The pieces of one copy so far. `chain` commits to them. It had `first_bytes` when it was first complete."""
+    """The pieces of one copy so far. `chain` is their hash, and `first_bytes` the size when it was first complete."""
 
     name: bytes = NO_ID
     pieces: int = 0
@@ -43,9 +43,9 @@ class Stream(msgspec.Struct, frozen=True):
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """The sequencer's state at one save. Each recovery begins a higher `generation`. Responses waited for the
-    `keepers`, and a copy of theirs that is behind the given position may lack an acknowledged block. A notice is a mark
-    without a stream."""
+    """The sequencer's state at one save. Each recovery starts a higher `generation`. `keepers` maps each member that
+    responses waited for to a position; if its copy is behind that position, it may lack an acknowledged block. A
+    *notice* is a mark without a stream."""
 
     generation: int
     position: int
@@ -53,7 +53,7 @@ class Mark(msgspec.Struct, frozen=True):
     time_ms: int
     keepers: dict[NodeId, int]
     height: int
-    """The ledger had at most so many blocks. The last ones may not have been saved yet."""
+    """An upper bound on the number of blocks, because the last ones may not have been saved yet."""
     stream: Stream = Stream()
 
     @property
@@ -62,7 +62,7 @@ class Mark(msgspec.Struct, frozen=True):
 
 
 class Head(msgspec.Struct, frozen=True):
-    """What a member keeps beside the pieces. Its `complete` stream stays until the `growing` one is complete."""
+    """A member's metadata about its copy. The `complete` stream is kept until the `growing` one is complete."""
 
     latest: bytes = NO_ID
     notice: bytes = b""
@@ -72,7 +72,7 @@ class Head(msgspec.Struct, frozen=True):
 
 
 class Origin(msgspec.Struct, frozen=True):
-    """The copy from which a store was rebuilt, the `height` of its ledger, and the origin of the server before."""
+    """The copy from which a store was rebuilt, the `height` of its ledger, and the previous server's origin."""
 
     keeper: NodeId
     mark: Mark
@@ -80,11 +80,11 @@ class Origin(msgspec.Struct, frozen=True):
     height: int = 0
 
     def may_lack(self, member: NodeId, seen: Mark) -> bool:
-        """Return whether `seen`, which `member` keeps, shows that this copy may lack an acknowledged block."""
+        """Return whether the mark `seen`, stored by `member`, shows that this copy may lack an acknowledged block."""
         own = self.mark
         if self.earlier and seen.generation < own.generation:
             return self.earlier.may_lack(member, seen)
-        # These show no further block. Their keepers may have got one later, so a recovery waits for them.
+        # These two cases show no later block. The mark's keepers may still have one, so a recovery waits for them.
         if seen.generation == own.generation and seen.height <= self.height:
             return False
         if seen.height == self.height and not seen.stream.pieces:
@@ -93,15 +93,13 @@ class Origin(msgspec.Struct, frozen=True):
             return False
         if seen.generation != own.generation or (member == self.keeper and seen.stream.pieces):
             return True
-        # Another keeper may be ahead by blocks whose responses still waited for this one.
+        # Another keeper may be ahead by blocks that were never acknowledged, because this keeper lacked them.
         return seen.keepers.get(self.keeper, seen.position) > own.position
 
 
 class CopySettings(msgspec.Struct, frozen=True):
-    """What a sequencer remembers. It has an `origin` until the members have confirmed its recovery.
-
-    It keeps that as `confirmed_origin`, because a member with a newer copy may connect much later.
-    """
+    """The sequencer's saved replication state. `origin` is set until the members have confirmed a recovery. It then
+    remains as `confirmed_origin`, because a member with a newer copy may connect much later."""
 
     generation: int = 0
     keepers: tuple[NodeId, ...] = ()
@@ -120,7 +118,7 @@ def seal_mark(key: CopyKey, mark: Mark) -> bytes:
 
 
 def open_mark(key: CopyKey, sealed: bytes) -> Mark | None:
-    """Return the mark, or None if this sequencer has not made it."""
+    """Decrypt a mark. Return None if it was not encrypted with this sequencer's key."""
     try:
         return msgspec.msgpack.decode(key.open(b"mark", sealed), type=Mark)
     except BadSeal:
@@ -128,7 +126,7 @@ def open_mark(key: CopyKey, sealed: bytes) -> Mark | None:
 
 
 def seal_batch(key: CopyKey, rows: Sequence[Row]) -> list[bytes]:
-    """Return the pieces for `rows`."""
+    """Encrypt `rows` as one batch, prefix its length, and split it into pieces."""
     sealed = key.seal(b"rows", msgspec.msgpack.encode(rows))
     data = number_key(len(sealed)) + sealed
     return [data[start : start + PIECE_BYTES_MAX] for start in range(0, len(data), PIECE_BYTES_MAX)]
@@ -153,7 +151,7 @@ async def rebuild_store(source: Store, keeper: NodeId, key: CopyKey, target: Sto
     await target.save(rows)
     earlier = unpack(row, CopySettings).confirmed_origin if (row := target.load(*SETTINGS)) else None
     known = max(mark.generation, (open_mark(key, head.notice) or mark).generation)
-    # The time orders two recoveries that know nothing of each other.
+    # Using the time orders two recoveries that were made independently.
     generation = max(known // GENERATIONS_OF_SERVER + 1, now_ms) * GENERATIONS_OF_SERVER
     settings = CopySettings(generation=generation, origin=Origin(keeper, mark, earlier))
     await target.save([Row(*SETTINGS, pack(settings))])

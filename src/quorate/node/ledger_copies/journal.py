@@ -1,4 +1,4 @@
-"""Records which rows each save has changed, so that a copy can catch up without being sent again."""
+"""Records which rows each save has changed, so that a copy of the store can catch up incrementally."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from quorate.ports import Row, Store
 JOURNAL = "copy_journal"
 POSITION = ("copy_position", b"position")
 SAVES_KEPT = 100_000
-"""A copy that has missed more saves begins again."""
+"""A copy that has missed more saves than this is sent again in full."""
 
 
 class _Entry(msgspec.Struct, frozen=True, array_like=True):
-    """`salt` tells apart two histories that have changed the same rows."""
+    """The rows that one save changed. `salt` distinguishes two histories that changed the same rows."""
 
     salt: bytes
     names: list[tuple[str, bytes]]
@@ -66,7 +66,7 @@ class JournaledStore:
         await self._store.close()
 
     def identify_save(self, position: int) -> bytes | None:
-        """Return what identifies the save at `position`, or None if the journal does not have it."""
+        """Return the digest of the save at `position`, or None if the journal does not have it."""
         entry = self.load(JOURNAL, number_key(position))
         return None if entry is None else blob_digest(entry)
 
@@ -77,8 +77,8 @@ class JournaledStore:
                 yield from (Row(kind, key, value) for key, value in self.scan(kind))
 
     def read_changes(self, after: int) -> Iterator[Row]:
-        """Yield the present value of each row that a later save has changed, including saves that happen meanwhile.
-        Raises LookupError if the journal no longer has one of them."""
+        """Yield the current value of each row changed after the position `after`, including by concurrent saves. Raise
+        LookupError if the journal no longer has one of these saves."""
         while after < self.position:
             after += 1
             entry = self.load(JOURNAL, number_key(after))

@@ -1,4 +1,4 @@
-"""A member's side: it stores what the sequencer sends, and can read none of it."""
+"""Stores the encrypted copy of the ledger that the sequencer sends to a member. The member cannot read it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ REMOVE_AGAIN_MS = 200
 
 
 class Keeper:
-    """A part of every node. `summary` and `fix` are what the sequencer said last."""
+    """Handles the sequencer's copy requests on every node. `summary` and `fix` are the sequencer's latest status."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -58,11 +58,11 @@ class Keeper:
             self.summary = request.summary
             self.fix = request.fix
         has_room = self.is_willing and not node.disk.lack
-        # Only a sequencer that has read the latest state may write. So a replaced one always learns of its successor
-        # first, and a delayed request overwrites nothing.
+        # Only a sequencer that has read the latest state may write. So a replaced sequencer always detects its
+        # successor first, and a delayed request overwrites nothing.
         if request.after == self._head.latest and (has_room or request.piece is None):
             self._save(request, turn)
-        elif request.after == self._head.latest:  # it has no room, so it frees that of an incomplete copy
+        elif request.after == self._head.latest:  # no room: discard an incomplete copy to free space
             self._set_head(replace(self._head, growing=self._head.complete), turn)
             turn.after.append(self._remove_soon)
         head = self._head
@@ -88,7 +88,7 @@ class Keeper:
         self._next_removal.set(Millis(self._node.now() + REMOVE_AGAIN_MS))
 
     def _remove_old(self, _: bytes, turn: Turn) -> None:
-        """Remove some pieces of a stream that was replaced or abandoned. Validators need no copy at all."""
+        """Delete some pieces of a replaced or abandoned stream. Once there are validators, delete the whole copy."""
         store = self._node.ports.store
         if self._node.validator_history.has_validators:
             self._set_head(Head(), turn)

@@ -18,7 +18,7 @@ from quorate.node.peers.peer_requests import PeerRequests
 
 
 class HistoryPin:
-    """Belongs to one node."""
+    """Checks a receipt's history for one node. The result is "pinned" (confirmed), "unpinned" (unknown) or "forged"."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

@@ -1,4 +1,4 @@
-"""The handler for keys of accounts, which every node has. It brings orders to the ledger, and fetches proofs."""
+"""Handles API requests for the keys of accounts. It submits key changes to the ledger, and fetches their proofs."""
 
 from __future__ import annotations
 
@@ -40,8 +40,6 @@ _RETRY = "check quorate node status, then try again"
 
 
 class KeyHandler:
-    """Get it with `Node.part`."""
-
     def __init__(self, node: Node) -> None:
         self._node = node
         self._ledger_client = node.part(LedgerClient)
@@ -52,7 +50,7 @@ class KeyHandler:
         self._requests.listen(KeyNews, lambda news: news.nonce)
 
     async def keys(self, account: NodeId) -> AccountKeys:
-        """Raises UnknownAccount and NoNetwork."""
+        """Return an account's keys, with a proof if they were replaced. Raise UnknownAccount or NoNetwork."""
         bundle, news = await self._news(account)
         proof = await self._proof_of(account, bundle) if news.record.replaced else None
         return AccountKeys(bundle, news.record, proof)
@@ -68,7 +66,7 @@ class KeyHandler:
         await self._post(order)
 
     async def replace(self, order: ReplaceKeys) -> KeysProof:
-        """Returns once this node itself knows the new keys. It signs only an order that the ledger would accept."""
+        """Replace an account's keys, and return the proof. The node validates the order before it signs it."""
         node, wish = self._node, order.replacement
         bundle, news = await self._news(wish.account)
         if bundle != wish.bundle:
@@ -80,7 +78,7 @@ class KeyHandler:
         return await self._proof_of(wish.account, wish.bundle)
 
     async def signers_keys(self, signed: Signed) -> tuple[KeyBundle, KeysProof | None]:
-        """The keys that made a statement which this node has accepted. They may have been replaced since."""
+        """Return the keys that signed an already verified statement, and any proof. They may have been replaced."""
         node, events = self._node, self._node.members.replacements(signed.signer)
         for event in events:
             with contextlib.suppress(errors.BadSignature):
@@ -107,7 +105,7 @@ class KeyHandler:
             raise _refusal(answer.status, answer.detail)
 
     async def _proof_of(self, account: NodeId, bundle: KeyBundle) -> KeysProof:
-        """The news of a change can come later than the answer to its transaction."""
+        """Wait for the event that installed `bundle`, which may arrive after the response, and return its proof."""
         for _ in range(int(ANSWER_S / LOOK_S)):
             for event in self._node.members.replacements(account):
                 if event.bundle == bundle:

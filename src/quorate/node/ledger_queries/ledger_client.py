@@ -1,6 +1,6 @@
-"""The ledger client, which every node has. It asks about accounts, and submits what their owners signed.
+"""The ledger client, which every node has. It queries accounts, and submits the transactions of their owners.
 
-It saves nothing: only the ledger acknowledges a move, and the same order may be submitted any number of times.
+It stores nothing: only the ledger acknowledges a transaction, and submitting the same one again is safe.
 """
 
 from __future__ import annotations
@@ -31,8 +31,6 @@ _ID = re.compile(r"[0-9a-fA-F]{64}")
 
 
 class LedgerClient:
-    """Belongs to one node."""
-
     def __init__(self, node: Node) -> None:
         self._node = node
         self._answers = PeerRequests[Answer](node)
@@ -41,15 +39,14 @@ class LedgerClient:
         self._requests.listen(AccountNews, lambda news: news.nonce)
 
     def named(self, text: str) -> NodeId:
-        """The account with this whole id, or of the member with this name or short id. A node that joined with a user
-        stands for the user."""
+        """Resolve a full id, a short id or a member's name to an account. A node with a user resolves to the user."""
         if _ID.fullmatch(text):
             return NodeId(bytes.fromhex(text))
         fitting = [one for one in self._node.members.all() if _may_mean(text, one)]
         named = next((one for one in fitting if not one.removed_ms), None)
         if named is None:
             raise _unknown(text)
-        # A newcomer chooses its name and can search for a short id. It must not get what was meant for somebody else.
+        # Reject ambiguity: a newcomer could choose a name, or brute-force a short id, to receive another's money.
         if any(one is not named and (not one.removed_ms or one.operator != named.operator) for one in fitting):
             fix = "use the full id that quorate account shows to the account's owner"
             raise errors.UnknownAccount(
@@ -58,7 +55,7 @@ class LedgerClient:
         return named.user or named.account
 
     async def holdings(self, account: NodeId, after: Digest | None = None) -> Holdings:
-        """The money of an account, `after` its transaction with this id. Raises UnknownAccount and NoNetwork."""
+        """Return an account's money, as of its transaction `after` if given. Raise UnknownAccount or NoNetwork."""
         node = self._node
         ask = AskAccount(
             network=node.network, account=account, after=after, nonce=node.ports.entropy.draw(DIGEST_BYTES)
@@ -74,7 +71,7 @@ class LedgerClient:
         return news.holdings
 
     async def move(self, order: MoneyOrder) -> Holdings:
-        """Returns the money of the signer once the ledger has applied the order. Raises the ledger's refusal."""
+        """Submit an order that moves money, and return the signer's new holdings. Raise if the ledger refuses it."""
         node, tx = self._node, read_transaction(order.transaction)
         if not isinstance(tx.value, Move):
             raise errors.InvalidField(
@@ -83,7 +80,7 @@ class LedgerClient:
                 limit="transfer, deposit or take_stake",
             )
         self.verify(order)
-        before = await self.holdings(tx.signer)  # so that nothing is left in doubt if the ledger is away
+        before = await self.holdings(tx.signer)  # fails early if the ledger is unreachable
         answer = await self.submit(tx.value, tx.signer + tx.id, tx.signed)
         if answer is None:
             minutes = max(0, tx.value.expires_ms - node.ports.clock.now_ms()) // 60_000 + 1
@@ -98,7 +95,7 @@ class LedgerClient:
         return await self.holdings(tx.signer, tx.id)
 
     async def register(self, order: MoneyOrder) -> None:
-        """Returns once the ledger has an account for the signer of a `register`. It may have had one before."""
+        """Submit a `Register` transaction, and return once its signer has an account, new or existing."""
         tx = read_transaction(order.transaction)
         if (
             not isinstance(tx.value, Register)
@@ -118,7 +115,7 @@ class LedgerClient:
             raise build_refusal_error(answer.status, answer.detail, "account")
 
     async def post(self, order: MoneyOrder) -> Answer | None:
-        """The ledger's answer to any transaction. None if it stays silent."""
+        """Verify and submit any transaction. Return the ledger's response, or None on a timeout."""
         self.verify(order)
         tx = read_transaction(order.transaction)
         return await self.submit(tx.value, tx.signer + tx.id, tx.signed)
@@ -126,7 +123,7 @@ class LedgerClient:
     async def too_few_credits(
         self, account: NodeId, needed_micro: int, field: str, kind: type[errors.UserError] = errors.TooFewCredits
     ) -> errors.UserError:
-        """The error for something that the ledger has refused because of its price."""
+        """Return the error for a request that the ledger refused because the account cannot pay for it."""
         has = await self.holdings(account)
         said, limit = (
             f"this costs {in_credits(needed_micro)}, which is more than the account's available balance",
@@ -140,11 +137,11 @@ class LedgerClient:
         self._node.envelope_codec.verify(order.transaction)
 
     async def submit(self, transaction: Value, key: bytes, signed: Signed | None = None) -> Answer | None:
-        """`key` is the signer and the id of the transaction. This node signs it, unless it is `signed` already."""
+        """Submit a transaction, signing it unless `signed` is given. `key` is its signer followed by its id."""
         return await self.query(self._answers, transaction, key, signed)
 
     async def query(self, via: PeerRequests[V], value: Value, key: bytes, signed: Signed | None = None) -> V | None:
-        """`PeerRequests.ask` for the ledger. Raises NotAMember at once, since the ledger hears only members."""
+        """Send a request to the ledger, and return None on a timeout. Raise NotAMember if this node was removed."""
         fix = (
             "copy the directory with your identity.key to a member that you trust, and run there: quorate account "
             "--of ./DIRECTORY"
@@ -176,7 +173,7 @@ def _unknown(name: str) -> errors.UnknownAccount:
 def refusal_of_move(
     answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, has: Holdings, bond_micro: int
 ) -> errors.QuorateError:
-    """The ledger's refusal, with the amount that it would have taken."""
+    """Convert the ledger's refusal of `move` into an error that states the largest amount it would accept."""
     earn = (
         "wait until your withdrawn stake is released"
         if has.leaving

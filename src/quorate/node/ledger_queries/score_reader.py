@@ -1,4 +1,4 @@
-"""Reads the ledger's feed of scores. Every node can. It believes an event only under a signed checkpoint."""
+"""Reads the ledger's feed of reputation scores. It accepts an event only with a proof under a signed checkpoint."""
 
 from __future__ import annotations
 
@@ -24,19 +24,17 @@ HELD_MAX = 16 * PAGE_EVENTS
 
 
 class ScoreReader:
-    """Belongs to one node."""
-
     def __init__(self, node: Node, ledger: LedgerClient) -> None:
         self._node = node
         self._ledger_client = ledger
         self._pages: dict[bytes, FIFOCache[int, bytes]] = {}
-        """For each open question, the events that have come meanwhile, by their places."""
+        """For each pending request, the events that have arrived so far, by their index in the ledger's log."""
         node.read(Proven, self._proven)
         self._requests = PeerRequests[ScoreNews](node)
         self._requests.listen(ScoreNews, lambda news: news.nonce)
 
     async def page(self, start: int) -> ScoreFeed:
-        """Raises NoNetwork if the ledger does not answer, or does not prove what it says."""
+        """Return the page at `start`. Raise NoNetwork if the ledger does not respond or does not prove its events."""
         node = self._node
         ask = AskScores(node.network, start, node.ports.entropy.draw(DIGEST_BYTES))
         events = self._pages[ask.nonce] = FIFOCache[int, bytes](HELD_MAX)

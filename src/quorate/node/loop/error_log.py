@@ -1,8 +1,7 @@
-"""Counts and logs faults: broken rules of others, and unforeseen errors of this program. The rate of log lines is
-limited.
+"""Counts and logs errors, with a rate limit: protocol violations by others, and unexpected errors of this program.
 
-A stranger may repeat a fault a thousand times a second. The log has the first one of each kind, and then one line a
-minute with the number of those left out.
+A peer may trigger an error a thousand times a second. The log gets the first error of each kind, and then one line a
+minute with the number of suppressed errors.
 """
 
 from __future__ import annotations
@@ -19,12 +18,11 @@ log = logging.getLogger("quorate.node")
 
 QUIET_MS = 60_000
 KINDS_MAX = 1_000
-"""If there are more kinds, all of them are forgotten and logged again."""
+"""If more kinds of errors than this are tracked, the rate limits are reset."""
 
 
 class FaultLog:
-    """`refused` counts broken rules, which are normal. `faults` counts unforeseen errors of this program, which are
-    bugs to report."""
+    """A rate-limited error log. `refused` counts expected errors (QuorateError), and `faults` counts bugs."""
 
     def __init__(self, now: Callable[[], Millis]) -> None:
         self._now = now
@@ -33,7 +31,7 @@ class FaultLog:
         self.faults = 0
 
     def note(self, source: bytes, fault: Exception) -> None:
-        """Counts and logs a fault. `source` is the peer or the job that caused it."""
+        """Count and log an error. `source` is the id of the peer or job that caused it."""
         whose = source.hex()[:8]
         if isinstance(fault, QuorateError):
             self.refused += 1
@@ -44,7 +42,7 @@ class FaultLog:
             self.write(logging.ERROR, whose, f"a bug in this program, please report it: {place}", kind=place)
 
     def write(self, level: int, whose: str, text: str, *, kind: str) -> None:
-        """Writes one log line, unless there was one of the same `kind` about the same `whose` in the last minute."""
+        """Write a log line, unless one with the same source and `kind` was written in the last minute."""
         now, key = self._now(), (whose, kind)
         last = self.told.get(key)
         if last is not None and now < last[0] + QUIET_MS:
@@ -58,13 +56,12 @@ class FaultLog:
 
 
 def ends_node(fault: Exception) -> bool:
-    """Whether a fault must end the node. Handlers use nothing of the outside world but the disk, so a WorldError means
-    that the disk is damaged or gone. A full disk does not end the node: only the present work fails."""
+    """Return whether an error is fatal. The only I/O of handlers is the disk, so a WorldError means that the disk is
+    damaged or gone. A full disk is not fatal: only the current work fails."""
     return isinstance(fault, WorldError) and not isinstance(fault, DiskFull)
 
 
 def _place(fault: Exception) -> str:
-    """The class of an unforeseen exception, and the lines of code that it passed. Its text is left out, because it may
-    quote a message or an input."""
+    """Return an exception's class and stack locations. Its text is omitted, because it may quote private data."""
     frames = traceback.extract_tb(fault.__traceback__)
     return f"{type(fault).__name__} at {' > '.join(f'{Path(one.filename).name}:{one.lineno}' for one in frames)}"

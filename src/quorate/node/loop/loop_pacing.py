@@ -1,8 +1,8 @@
-"""Decides how long a node works without a break, and how long it rests between its turns.
+"""Decides when a node yields to the event loop during a turn (one batch of work), and how long it pauses afterwards.
 
-The API shares the node's loop. So long work comes in steps, and gives way between them. No other turn begins
-meanwhile, and the API sees each machine only between two of its events. Giving way slows a batch down on a busy
-machine, so a node does it only while somebody is watching.
+The API shares the node's event loop, so long work is split into steps and yields between them. No other turn begins
+meanwhile, and the API sees each state machine only between two events. Yielding slows down a busy node, so a node
+yields only while it is *watched*: for a minute after an interactive API request.
 """
 
 from __future__ import annotations
@@ -18,27 +18,27 @@ T = TypeVar("T")
 
 TURN_ITEMS_MIN, TURN_ITEMS_MAX = 32, 256
 TURN_MS = 100
-"""Until this time a turn may take more than the least number of items. They then share its signature and its save."""
+"""Until this time is up, a turn may take more than the minimum of items. They share one signature and one save."""
 BATCH_MACHINES_MIN = 12
 BATCH_MS = 200
 LINGER_MS = 20
-"""After a turn that has changed so many machines, the node pauses between its turns for a while."""
+"""After a turn that changed `BATCH_MACHINES_MIN` state machines, the node pauses between turns for `BATCH_MS`."""
 WATCHED_MS = 60_000
 ROUNDS_OF_A_READ = 3
-"""The loop goes round so often to receive a question, to answer it, and to send the answer."""
+"""The iterations of the event loop that are needed to receive a request, handle it, and send the response."""
 
 
 class Pacing:
-    """Only a node that `gives_way` breaks its work."""
+    """Paces the work of one node. If `gives_way` is false, the node never yields during a turn."""
 
     def __init__(self, now: Callable[[], Millis]) -> None:
         self._now = now
         self._batch_until = self._watched_until = 0
-        self._signer = ThreadPoolExecutor(1, "signer")  # its own, so that no signature waits behind a disk
+        self._signer = ThreadPoolExecutor(1, "signer")  # a separate thread, so that signing never waits for disk I/O
         self.gives_way = True
 
     def watched(self) -> None:
-        """Somebody has asked the API a question that should not wait for a whole turn. More will follow."""
+        """Record an API request that should not wait for a whole turn. More such requests are likely to follow."""
         self._watched_until = self._now() + WATCHED_MS
 
     @property
@@ -46,7 +46,7 @@ class Pacing:
         return self._now() < self._watched_until
 
     async def work_through(self, steps: Iterable[object]) -> None:
-        """Gives way whenever the clock has moved on by its millisecond."""
+        """Run all `steps`. While the node is watched, yield to the event loop once per millisecond."""
         began = self._now()
         for _ in steps:
             if self.gives_way and self._is_due(began):
@@ -61,13 +61,13 @@ class Pacing:
         return self.is_watched and self._now() != began
 
     async def aside(self, signing: Callable[[], T]) -> T:
-        """A signature takes up to 5 ms in one piece, but does not need Python's lock."""
+        """Run `signing`, in a thread if the node is watched. A signature takes up to 5 ms, but releases the GIL."""
         if self.gives_way and self.is_watched:
             return await asyncio.get_running_loop().run_in_executor(self._signer, signing)
         return signing()
 
     async def each(self, items: Iterable[T]) -> list[T]:
-        """Like `list`, for items that take time to make."""
+        """Collect `items` into a list, yielding to the event loop as in `work_through`."""
         made: list[T] = []
         await self.work_through(map(made.append, items))
         return made
@@ -76,7 +76,7 @@ class Pacing:
         self._signer.shutdown(wait=False)
 
     def linger_ms(self, changed: int, waiting: int) -> int:
-        """A node that works on a batch lets the next turn fill up. A job alone never waits for this."""
+        """Return the pause that lets the next turn fill up during a batch of jobs. A single job is never delayed."""
         if changed >= BATCH_MACHINES_MIN:
             self._batch_until = self._now() + BATCH_MS
         return LINGER_MS if self._now() < self._batch_until and waiting < TURN_ITEMS_MIN else 0

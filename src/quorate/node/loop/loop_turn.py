@@ -1,4 +1,4 @@
-"""Collects everything that one turn of a node's loop has to do, and can undo a part that failed."""
+"""Collects the effects of one *turn* (one iteration of a node's loop), and can undo a part that failed."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ V = TypeVar("V")
 
 
 class Asker(Protocol):
-    """Who posts transactions. Roles do. `key` names the machine or task that a transaction belongs to."""
+    """A role that posts transactions. `key` identifies the state machine or task to which a transaction belongs."""
 
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
-        """Called with the ledger's answer."""
+        """Handle the ledger's response to `transaction`."""
 
     def on_statement_signed(self, key: bytes, beside: Signed) -> None:
-        """Called with a statement that was signed together with the transaction. Most are posted alone."""
+        """Handle a statement that was signed together with the transaction. Most transactions have none."""
         return
 
 
@@ -41,15 +41,15 @@ class PendingPost(NamedTuple):
 
 
 class Turn:
-    """A turn has the blobs and rows to save, messages to send now and after the save, transactions to post, and work to
-    start after the save. `signed` has functions that get the signed evidence, by the `id()` of its value. `due` has
-    functions that return when a changed machine needs its next tick; they are called at the end of the turn. So are
-    those in `ended`, which note in the expiry index that a machine has ended. `removed` has blobs that go before the
-    save. With `saves_side_rows`, the turn saves the node's `SideRows` even if it has no rows of its own. `answers`
-    wake users who wait for the save, before the messages are signed.
+    """The effects of a turn: blobs and rows to save, messages to send `now` or `later` (after the save), and posts.
 
-    Each item of the inbox gets its own turn. If the item succeeds, `take` merges this turn into the turn of the loop.
-    If it fails, `undo` restores the node's memory, and nothing of the item remains."""
+    - `signed`: callbacks that receive the signed messages, keyed by the `id()` of their values.
+    - `due`, `ended`: called at the end of the turn, to get a state machine's next timer or to record its end.
+    - `answers`, `after`: called after the save; `answers` wake waiting users before the messages are signed.
+    - `removed`: blobs to delete before the save. `saves_side_rows` saves `SideRows` even without other rows.
+
+    Each inbox item gets its own Turn, which `take` merges into the loop's on success, and `undo` reverts on error.
+    """
 
     def __init__(self) -> None:
         self.rows: dict[tuple[str, bytes], bytes | None] = {}
@@ -76,16 +76,16 @@ class Turn:
         (self.later if after_save else self.now).append(Outgoing(peer, value))
 
     def send_along(self, peer: NodeId, data: bytes, *, after_save: bool) -> None:
-        """Sends a small blob to `peer`, before the messages with the same `after_save`."""
+        """Send a small blob to `peer`, before the messages with the same `after_save`."""
         (self.inline_blobs_later if after_save else self.inline_blobs_now).setdefault(peer, []).append(data)
 
     def put(self, table: MutableMapping[K, V], key: K, value: V) -> None:
-        """Sets a row of a table in the node's memory, so that `undo` can restore it."""
+        """Set an entry of an in-memory table, in a way that `undo` can revert."""
         self._remember(table, key)
         table[key] = value
 
     def drop(self, table: MutableMapping[K, V], key: K) -> V | None:
-        """Removes a row from a table in the node's memory, so that `undo` can restore it."""
+        """Remove an entry from an in-memory table, in a way that `undo` can revert."""
         if key not in table:
             return None
         self._remember(table, key)
@@ -99,12 +99,12 @@ class Turn:
             self.undoing.append(lambda: table.__setitem__(key, before))
 
     def undo(self) -> None:
-        """Undoes all changes in memory, starting with the last one."""
+        """Undo all changes in memory, in reverse order."""
         for change in reversed(self.undoing):
             change()
 
     def take(self, part: Turn) -> None:
-        """Adds everything that `part` has collected. Most parts have little."""
+        """Merge the effects of `part` into this turn. The checks save time, because most parts are nearly empty."""
         self.undoing += part.undoing
         if part.rows:
             self.rows |= part.rows
@@ -133,8 +133,8 @@ Work: TypeAlias = Callable[[Turn], Iterator[None] | None]
 
 
 def attempted(fault_log: FaultLog, source: bytes, work: Work, turn: Turn) -> Iterator[bool]:
-    """Does `work` for `turn`, and yields True after each of its steps. If it fails, undoes all of its changes and
-    yields False at last. `source` is the peer or job that it belongs to."""
+    """Run `work` as a part of `turn`, and yield True after each step. On an error, undo its changes, log the error and
+    yield False. `source` is the id of the peer or job to which the work belongs."""
     part = Turn()
     try:
         if isinstance(steps := work(part), GeneratorType):
@@ -151,7 +151,7 @@ def attempted(fault_log: FaultLog, source: bytes, work: Work, turn: Turn) -> Ite
 
 
 async def in_turn(put: Callable[[Work], None], work: Callable[[Turn], V]) -> V:
-    """Runs `work` in the next turn. Returns its result after the turn is saved, or raises its exception."""
+    """Run `work` in the next turn. Return its result after the turn is saved, or raise its exception."""
 
     def one_step(turn: Turn) -> Generator[None, None, V]:
         yield from ()
@@ -161,7 +161,7 @@ async def in_turn(put: Callable[[Work], None], work: Callable[[Turn], V]) -> V:
 
 
 async def in_steps(put: Callable[[Work], None], work: Callable[[Turn], Generator[None, None, V]]) -> V:
-    """The same for long work, which yields where the node may give way. An error still undoes all of its steps."""
+    """Like `in_turn`, for long work that yields where the node may pause. An error still undoes all of its steps."""
     done: asyncio.Future[V] = asyncio.get_running_loop().create_future()
 
     def inside(turn: Turn) -> Iterator[None]:
