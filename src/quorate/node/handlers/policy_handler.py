@@ -41,18 +41,18 @@ class PolicyHandler:
 
     async def adopt(self, envelope: bytes) -> PolicyView:
         """Adopt a signed policy, and return once it is saved. Adopting the same policy again changes nothing."""
-        text, policies = read_signed(envelope, None), self._node.policies
+        policy, policies = read_signed(envelope, None), self._node.policies
         async with self._one_at_a_time:
             now_ms = self._node.ports.clock.now_ms()
-            self.book.checked(text, now_ms, policies.resolver(now_ms))
+            self.book.checked(policy, now_ms, policies.resolver(now_ms))
             # Update memory before the save, so that a cancelled request cannot leave disk and memory different.
-            policies.book = self.book.taking(text)
+            policies.book = self.book.taking(policy)
             await in_turn(self._node.put, lambda turn: turn.save(*ROW, self.book.to_bytes()))
-            return view_of(self.book, text.digest)
+            return view_of(self.book, policy.digest)
 
-    async def reading(self, scope: Scope, caller: Caller, run: Callable[[Any], Awaitable[Any]], ask: Any) -> Any:
+    async def reading(self, scope: Scope, caller: Caller, run: Callable[[Any], Awaitable[Any]], request: Any) -> Any:
         """Call the endpoint `run`, or raise NotAllowed if the caller may not read a result that the request names."""
-        if self._jobs is not None and (named := _results_named(self._jobs, scope, ask)):
+        if self._jobs is not None and (named := _requested_results(self._jobs, scope, request)):
             reader = reader_facts(caller, self.book, self._node.policies.of_person, self._node.ports.clock.now_ms())
             for job in named:
                 question = Question("read", job_facts(self._jobs.state(job).value.core), reader)
@@ -62,13 +62,13 @@ class PolicyHandler:
                         field="policy",
                         fix="ask the node's operator for access",
                     )
-        return await run(ask)
+        return await run(request)
 
 
-def _results_named(jobs: JobHandler, scope: Scope, ask: Any) -> list[JobId]:
-    if isinstance(ask, Await):
-        return [JobId(job) for job in ask.jobs] if ask.results else []
-    if scope is not Scope.RESULTS_READ or not (name := getattr(ask, "job", "")):
+def _requested_results(jobs: JobHandler, scope: Scope, request: Any) -> list[JobId]:
+    if isinstance(request, Await):
+        return [JobId(job) for job in request.jobs] if request.results else []
+    if scope is not Scope.RESULTS_READ or not (name := getattr(request, "job", "")):
         return []
     is_id = not name.strip("0123456789abcdef")  # the endpoint itself rejects an invalid id
     return [state.job_id for state in islice(jobs.beginning(name), 2)] if is_id else []

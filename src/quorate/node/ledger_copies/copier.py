@@ -113,7 +113,7 @@ class Copier:
         self._ahead: set[NodeId] = set()
         self._links: dict[NodeId, _Link] = {}
         self._chosen: list[_Link] = []
-        self._rests: dict[NodeId, tuple[int, int]] = {}
+        self._backoffs: dict[NodeId, tuple[int, int]] = {}
         self._changed_position = 0
         self._status = ("", "")
         self._progress = asyncio.Event()
@@ -192,7 +192,7 @@ class Copier:
             late = {one for one in self.keepers if one not in self._links or self._links[one].position < position}
             # A member that has just connected may know of a successor.
             late.update(
-                one for one in receivers & node.peers() if not (self._has_responded(one) or self._rests_now(one))
+                one for one in receivers & node.peers() if not (self._has_responded(one) or self._in_backoff(one))
             )
             if not late:
                 return
@@ -200,7 +200,7 @@ class Copier:
                 await self._await_progress()
                 continue
             for member in sorted(late):
-                self._rest(member)
+                self._back_off(member)
             until_ms = node.now() + WAIT_MS
 
     async def _await_progress(self) -> None:
@@ -268,7 +268,7 @@ class Copier:
         silent = {one for one in witnesses if one not in self._links or self._links[one].mark is None}
         return silent if self._settings.origin or silent == witnesses else set()
 
-    def _judge(self, member: NodeId, seen: Mark) -> None:
+    def _check_mark(self, member: NodeId, seen: Mark) -> None:
         """Pause the sequencer if the mark `seen` proves that its store is not the newest."""
         settings = self._settings
         if seen.generation // GENERATIONS_OF_SERVER > settings.generation // GENERATIONS_OF_SERVER:
@@ -303,51 +303,51 @@ class Copier:
     def _choose_members(self) -> None:
         for member in self.keepers.keys() - self._links.keys():
             del self.keepers[member]
-        self._rest_slow_keeper()
+        self._drop_slow_keeper()
         for member in self.keepers:
             self._links[member].is_chosen = True
         chosen = [link for link in self._links.values() if link.is_chosen]
-        if len(chosen) < KEEPERS or all(map(self._is_beside, chosen)):
+        if len(chosen) < KEEPERS or all(map(self._is_colocated, chosen)):
             best = min(filter(self._is_candidate, self._links.values()), key=self._rank, default=None)
-            if best and (len(chosen) < KEEPERS or not self._is_beside(best)):
+            if best and (len(chosen) < KEEPERS or not self._is_colocated(best)):
                 best.is_chosen = True
                 chosen.append(best)
         _wake(link for link in chosen if link not in self._chosen)
         self._chosen = chosen
 
-    def _rest_slow_keeper(self) -> None:
+    def _drop_slow_keeper(self) -> None:
         links = sorted((self._links[one] for one in self.keepers), key=lambda link: link.lag_ms)
         if links and links[-1].lag_ms > WAIT_MS and not links[0].lag_ms:
             links[-1].lag_ms = 0
-            if any(self._is_candidate(link) and not self._is_beside(link) for link in self._links.values()):
-                self._rest(links[-1].member)
+            if any(self._is_candidate(link) and not self._is_colocated(link) for link in self._links.values()):
+                self._back_off(links[-1].member)
 
     def _is_candidate(self, link: _Link) -> bool:
         is_founder = link.member == self._node.genesis.joining.authority  # it shares the sequencer's home
         return bool(link.kept and link.kept.has_room) and not (
-            is_founder or link.is_chosen or self._rests_now(link.member)
+            is_founder or link.is_chosen or self._in_backoff(link.member)
         )
 
     def _rank(self, link: _Link) -> tuple[bool, bool, bool, NodeId]:
         """Return a sort key that prefers other machines, then providers (rarely off), then members with a copy."""
         member = self._node.members.get(link.member)
-        return self._is_beside(link), not (member and member.role == "provider"), link.mark is None, link.member
+        return self._is_colocated(link), not (member and member.role == "provider"), link.mark is None, link.member
 
-    def _is_beside(self, link: _Link) -> bool:
+    def _is_colocated(self, link: _Link) -> bool:
         return link.kept is not None and link.kept.machine == self._own.machine
 
     def _has_responded(self, member: NodeId) -> bool:
         return member in self._links and self._links[member].has_responded
 
-    def _rests_now(self, member: NodeId) -> bool:
-        return member in self._rests and self._node.now() < self._rests[member][0]
+    def _in_backoff(self, member: NodeId) -> bool:
+        return member in self._backoffs and self._node.now() < self._backoffs[member][0]
 
-    def _rest(self, member: NodeId) -> None:
+    def _back_off(self, member: NodeId) -> None:
         now_ms = self._node.now()
-        until_ms, rest_ms = self._rests.get(member, (0, 0))
+        until_ms, rest_ms = self._backoffs.get(member, (0, 0))
         if now_ms >= until_ms:
             rest_ms = min(2 * rest_ms, REST_MS_MAX) if rest_ms and now_ms < until_ms + HOUR_MS else REST_MS_MIN
-            self._rests[member] = now_ms + rest_ms, rest_ms
+            self._backoffs[member] = now_ms + rest_ms, rest_ms
         self.keepers.pop(member, None)
         if link := self._links.get(member):
             link.is_chosen = False
@@ -361,7 +361,7 @@ class Copier:
                 await self._update(link)
             except (_Interrupted, LookupError):
                 if link.is_chosen and self._links.get(link.member) is link and not self.is_held:
-                    self._rest(link.member)
+                    self._back_off(link.member)
                 await asyncio.sleep(1)
             else:
                 await set_within(link.wake, KEEPER_POLL_MS if link.is_chosen else MEMBER_POLL_MS)
@@ -373,10 +373,10 @@ class Copier:
     async def _update(self, link: _Link) -> None:
         if link.kept is None:
             await self._request(link)
-        news = self._settings.generation, tuple(sorted(self.keepers))
-        if link.noticed != news and self._may_write():
+        state = self._settings.generation, tuple(sorted(self.keepers))
+        if link.noticed != state and self._may_write():
             await self._request(link, notice=seal_mark(self._key, self._build_mark()))
-            link.noticed = news
+            link.noticed = state
         if link.is_chosen and (link.position < self._store.position or link.member not in self.keepers):
             await self._copy(link)
         else:
@@ -409,8 +409,8 @@ class Copier:
 
     def _is_bloated(self, stream: Stream) -> bool:
         """Return whether a copy is so large that it should be rewritten. Only one is rewritten at a time."""
-        is_calm = all(link.member in self.keepers for link in self._chosen)
-        return is_calm and stream.size_bytes > 2 * stream.first_bytes + SLACK_BYTES
+        all_current = all(link.member in self.keepers for link in self._chosen)
+        return all_current and stream.size_bytes > 2 * stream.first_bytes + SLACK_BYTES
 
     async def _send_batch(self, link: _Link, stream: Stream, rows: list[Row], mark: Mark | None) -> Stream:
         pieces = seal_batch(self._key, rows)
@@ -450,7 +450,7 @@ class Copier:
             raise _Interrupted
         mark = open_mark(self._key, kept.mark)
         for seen in filter(None, (mark, open_mark(self._key, kept.notice))):
-            self._judge(link.member, seen)
+            self._check_mark(link.member, seen)
         if link.kept and kept.latest not in (nonce, link.kept.latest):  # it was restored from a backup
             link.noticed = None
         link.kept = kept
@@ -482,7 +482,7 @@ class Copier:
         links = [link for link in self._chosen if link.position >= self.keepers.get(link.member, float("inf"))]
         if not links:
             return NO_COPY, ""
-        where = ", but only on the server's own machine" if all(map(self._is_beside, links)) else ""
+        where = ", but only on the server's own machine" if all(map(self._is_colocated, links)) else ""
         return f"{COPIED} {self._name(link.member for link in links)}{where}", ""
 
     def _name(self, accounts: Iterable[NodeId]) -> str:

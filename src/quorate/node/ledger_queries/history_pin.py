@@ -23,7 +23,7 @@ class HistoryPin:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._requests = PeerRequests[LogRootNews](node)
-        self._requests.listen(LogRootNews, lambda news: news.nonce)
+        self._requests.listen(LogRootNews, lambda response: response.nonce)
 
     async def compare(self, claim: HistoryClaim) -> HistoryView:
         node, newest = self._node, self._node.validator_history.newest
@@ -41,10 +41,10 @@ class HistoryPin:
             return pinned
         if node.members.protocol < AskLogRoot.first_protocol:
             return HistoryView("unpinned", "an earlier era can be compared only after quorate network upgrade")
-        ask = AskLogRoot(newest.era, claim.size, node.ports.entropy.draw(DIGEST_BYTES))
-        news = await node.part(LedgerClient).query(self._requests, ask, ask.nonce)
-        if news is None:
+        request = AskLogRoot(newest.era, claim.size, node.ports.entropy.draw(DIGEST_BYTES))
+        response = await node.part(LedgerClient).query(self._requests, request, request.nonce)
+        if response is None:
             return HistoryView("unpinned", "the validators did not respond")
-        if news.root is None or news.root.hex() != claim.root:
+        if response.root is None or response.root.hex() != claim.root:
             return HistoryView("forged", f"the ledger never had this log of {claim.size} events")
         return pinned

@@ -45,15 +45,15 @@ class KeyHandler:
         self._ledger_client = node.part(LedgerClient)
         self._proofs: dict[int, KeysProof] = {}
         self._proof_requests = PeerRequests[KeysProof](node)
-        node.read(Proven, self._proven)
+        node.read(Proven, self._on_proven)
         self._requests = PeerRequests[KeyNews](node)
-        self._requests.listen(KeyNews, lambda news: news.nonce)
+        self._requests.listen(KeyNews, lambda response: response.nonce)
 
     async def keys(self, account: NodeId) -> AccountKeys:
         """Return an account's keys, with a proof if they were replaced. Raise UnknownAccount or NoNetwork."""
-        bundle, news = await self._news(account)
-        proof = await self._proof_of(account, bundle) if news.record.replaced else None
-        return AccountKeys(bundle, news.record, proof)
+        bundle, response = await self._fetch_keys(account)
+        proof = await self._await_proof(account, bundle) if response.record.replaced else None
+        return AccountKeys(bundle, response.record, proof)
 
     async def post(self, order: MoneyOrder) -> None:
         tx = read_transaction(order.transaction)
@@ -67,15 +67,15 @@ class KeyHandler:
 
     async def replace(self, order: ReplaceKeys) -> KeysProof:
         """Replace an account's keys, and return the proof. The node validates the order before it signs it."""
-        node, wish = self._node, order.replacement
-        bundle, news = await self._news(wish.account)
-        if bundle != wish.bundle:
+        node, change = self._node, order.replacement
+        bundle, response = await self._fetch_keys(change.account)
+        if bundle != change.bundle:
             try:
-                check_order(order, news.record)
+                check_order(order, response.record)
             except Refusal as refusal:
                 raise _refusal(refusal.status, refusal.detail) from None
             await self._post(signed_order(node.identity, node.network, order, node.ports.entropy.draw))
-        return await self._proof_of(wish.account, wish.bundle)
+        return await self._await_proof(change.account, change.bundle)
 
     async def signers_keys(self, signed: Signed) -> tuple[KeyBundle, KeysProof | None]:
         """Return the keys that signed an already verified statement, and any proof. They may have been replaced."""
@@ -83,19 +83,19 @@ class KeyHandler:
         for event in events:
             with contextlib.suppress(errors.BadSignature):
                 Verifier({event.account: event.bundle}, node.network).check_stamp(node.stamps.get(signed.stamp))
-                return event.bundle, await self._proof(event)
+                return event.bundle, await self._fetch_proof(event)
         return events[0].former if events else node.envelope_codec.directory[signed.signer], None
 
-    async def _news(self, account: NodeId) -> tuple[KeyBundle, KeyNews]:
+    async def _fetch_keys(self, account: NodeId) -> tuple[KeyBundle, KeyNews]:
         node = self._node
-        ask = AskKeys(node.network, account, node.ports.entropy.draw(DIGEST_BYTES))
-        news = await self._ledger_client.query(self._requests, ask, ask.nonce)
-        if news is None:
+        request = AskKeys(node.network, account, node.ports.entropy.draw(DIGEST_BYTES))
+        response = await self._ledger_client.query(self._requests, request, request.nonce)
+        if response is None:
             raise ledger_silent(_RETRY)
-        if news.bundle is None:
+        if response.bundle is None:
             fix = "use the full id that quorate key list shows to the account's owner"
             raise errors.UnknownAccount(f"there is no account {account.hex()} on this ledger", field="account", fix=fix)
-        return news.bundle, news
+        return response.bundle, response
 
     async def _post(self, order: MoneyOrder) -> None:
         answer = await self._ledger_client.post(order)
@@ -104,24 +104,24 @@ class KeyHandler:
         if answer.status != Status.OK:
             raise _refusal(answer.status, answer.detail)
 
-    async def _proof_of(self, account: NodeId, bundle: KeyBundle) -> KeysProof:
+    async def _await_proof(self, account: NodeId, bundle: KeyBundle) -> KeysProof:
         """Wait for the event that installed `bundle`, which may arrive after the response, and return its proof."""
         for _ in range(int(ANSWER_S / LOOK_S)):
             for event in self._node.members.replacements(account):
                 if event.bundle == bundle:
-                    return await self._proof(event)
+                    return await self._fetch_proof(event)
             await asyncio.sleep(LOOK_S)
         raise ledger_silent(_RETRY)
 
-    async def _proof(self, event: KeysReplaced) -> KeysProof:
+    async def _fetch_proof(self, event: KeysReplaced) -> KeysProof:
         if event.number not in self._proofs:
-            ask = AskChange(event.network, event.number)
-            if (proof := await self._ledger_client.query(self._proof_requests, ask, encode(event))) is None:
+            request = AskChange(event.network, event.number)
+            if (proof := await self._ledger_client.query(self._proof_requests, request, encode(event))) is None:
                 raise ledger_silent(_RETRY)
             self._proofs[event.number] = proof
         return self._proofs[event.number]
 
-    def _proven(self, message: Message, turn: Turn) -> None:
+    def _on_proven(self, message: Message, turn: Turn) -> None:
         node = self._node
         if not node.members.replaced or type_tag_in(decode(message.body, Proven).event) != type_tag(KeysReplaced):
             return

@@ -36,18 +36,18 @@ class LedgerClient:
         self._answers = PeerRequests[Answer](node)
         node.read(Answer, self._answered)
         self._requests = PeerRequests[AccountNews](node)
-        self._requests.listen(AccountNews, lambda news: news.nonce)
+        self._requests.listen(AccountNews, lambda response: response.nonce)
 
     def named(self, text: str) -> NodeId:
         """Resolve a full id, a short id or a member's name to an account. A node with a user resolves to the user."""
         if _ID.fullmatch(text):
             return NodeId(bytes.fromhex(text))
-        fitting = [one for one in self._node.members.all() if _may_mean(text, one)]
-        named = next((one for one in fitting if not one.removed_ms), None)
+        matches = [one for one in self._node.members.all() if _matches(text, one)]
+        named = next((one for one in matches if not one.removed_ms), None)
         if named is None:
             raise _unknown(text)
         # Reject ambiguity: a newcomer could choose a name, or brute-force a short id, to receive another's money.
-        if any(one is not named and (not one.removed_ms or one.operator != named.operator) for one in fitting):
+        if any(one is not named and (not one.removed_ms or one.operator != named.operator) for one in matches):
             fix = "use the full id that quorate account shows to the account's owner"
             raise errors.UnknownAccount(
                 f"{text} is ambiguous: it also matches another current or former member", field="account", fix=fix
@@ -57,18 +57,18 @@ class LedgerClient:
     async def holdings(self, account: NodeId, after: Digest | None = None) -> Holdings:
         """Return an account's money, as of its transaction `after` if given. Raise UnknownAccount or NoNetwork."""
         node = self._node
-        ask = AskAccount(
+        request = AskAccount(
             network=node.network, account=account, after=after, nonce=node.ports.entropy.draw(DIGEST_BYTES)
         )
-        news = await self.query(self._requests, ask, ask.nonce)
-        if news is None:
+        response = await self.query(self._requests, request, request.nonce)
+        if response is None:
             done = "the money has moved, but now " if after else ""
             raise errors.NoNetwork(
                 f"{done}the ledger does not respond", field="ledger", fix="check quorate node status"
             )
-        if news.holdings is None:
+        if response.holdings is None:
             raise _unknown(account.hex())
-        return news.holdings
+        return response.holdings
 
     async def move(self, order: MoneyOrder) -> Holdings:
         """Submit an order that moves money, and return the signer's new holdings. Raise if the ledger refuses it."""
@@ -124,12 +124,12 @@ class LedgerClient:
         self, account: NodeId, needed_micro: int, field: str, kind: type[errors.UserError] = errors.TooFewCredits
     ) -> errors.UserError:
         """Return the error for a request that the ledger refused because the account cannot pay for it."""
-        has = await self.holdings(account)
-        said, limit = (
+        funds = await self.holdings(account)
+        message, limit = (
             f"this costs {in_credits(needed_micro)}, which is more than the account's available balance",
-            f"{in_credits(has.balance_micro)}",
+            f"{in_credits(funds.balance_micro)}",
         )
-        return kind(said, field=field, limit=limit, fix=advise_getting_credits(has.name or account.hex()))
+        return kind(message, field=field, limit=limit, fix=advise_getting_credits(funds.name or account.hex()))
 
     def verify(self, order: MoneyOrder) -> None:
         self._node.envelope_codec.directory.add_from_client(order.bundle)
@@ -160,7 +160,7 @@ def ledger_silent(fix: str = "check quorate node status") -> errors.NoNetwork:
     return errors.NoNetwork("the ledger does not respond", field="ledger", fix=fix)
 
 
-def _may_mean(text: str, member: KnownMember) -> bool:
+def _matches(text: str, member: KnownMember) -> bool:
     ids = filter(None, (member.account, member.user))
     return member.name == text or (len(text) >= ID_DIGITS_MIN and any(one.hex().startswith(text) for one in ids))
 
@@ -171,20 +171,20 @@ def _unknown(name: str) -> errors.UnknownAccount:
 
 
 def refusal_of_move(
-    answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, has: Holdings, bond_micro: int
+    answer: Answer, move: Move | OpenChannel | OpenService | ChangeService, funds: Holdings, bond_micro: int
 ) -> errors.QuorateError:
     """Convert the ledger's refusal of `move` into an error that states the largest amount it would accept."""
     earn = (
         "wait until your withdrawn stake is released"
-        if has.leaving
-        else advise_getting_credits(has.name or has.account.hex())
+        if funds.leaving
+        else advise_getting_credits(funds.name or funds.account.hex())
     )
-    own_micro = max(0, has.stake_micro - has.lent_micro)
+    own_micro = max(0, funds.stake_micro - funds.lent_micro)
     too_much: dict[str, tuple[type[errors.UserError], str, int, str]] = {
         Status.BALANCE_TOO_LOW: (
             errors.TooFewCredits,
             "is more than your available balance",
-            has.balance_micro,
+            funds.balance_micro,
             f"use a smaller amount, or {earn}",
         ),
         Status.STAKE_TOO_LOW: (errors.TooFewCredits, "is more than your stake", own_micro, "withdraw a smaller amount"),
@@ -197,16 +197,16 @@ def refusal_of_move(
         Status.STAKE_IN_USE: (
             errors.StakeLocked,
             "includes the bond that backs your work",
-            max(0, has.stake_micro - bond_micro),
+            max(0, funds.stake_micro - bond_micro),
             "withdraw a smaller amount, or first run quorate node drain",
         ),
     }
     if answer.status in too_much:
-        kind, why, most_micro, fix = too_much[answer.status]
+        kind, why, max_micro, fix = too_much[answer.status]
         return kind(
             f"the amount of {in_credits(move.amount_micro)} {why}",
             field="amount",
-            limit=f"{in_credits(most_micro)} ({most_micro} micro-credits)",
+            limit=f"{in_credits(max_micro)} ({max_micro} micro-credits)",
             fix=fix,
         )
     skew = errors.ClockSkew("the transaction is not valid at the ledger's current time", field="clock", fix=SET_CLOCK)

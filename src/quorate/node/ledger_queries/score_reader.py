@@ -29,26 +29,26 @@ class ScoreReader:
         self._ledger_client = ledger
         self._pages: dict[bytes, FIFOCache[int, bytes]] = {}
         """For each pending request, the events that have arrived so far, by their index in the ledger's log."""
-        node.read(Proven, self._proven)
+        node.read(Proven, self._on_proven)
         self._requests = PeerRequests[ScoreNews](node)
-        self._requests.listen(ScoreNews, lambda news: news.nonce)
+        self._requests.listen(ScoreNews, lambda response: response.nonce)
 
     async def page(self, start: int) -> ScoreFeed:
         """Return the page at `start`. Raise NoNetwork if the ledger does not respond or does not prove its events."""
         node = self._node
-        ask = AskScores(node.network, start, node.ports.entropy.draw(DIGEST_BYTES))
-        events = self._pages[ask.nonce] = FIFOCache[int, bytes](HELD_MAX)
+        request = AskScores(node.network, start, node.ports.entropy.draw(DIGEST_BYTES))
+        events = self._pages[request.nonce] = FIFOCache[int, bytes](HELD_MAX)
         try:
             for _ in range(TRIES):
-                news = await self._ledger_client.query(self._requests, ask, ask.nonce)
-                if news is None:
+                response = await self._ledger_client.query(self._requests, request, request.nonce)
+                if response is None:
                     break
-                if events.keys() >= set(news.places):
-                    changes = tuple(one for place in news.places for one in self._changes(place, events[place]))
-                    scores = {one.operator: one.score for one in news.scores} if news.is_last else None
-                    return ScoreFeed(changes, news.next, news.is_whole, scores)
+                if events.keys() >= set(response.places):
+                    changes = tuple(one for place in response.places for one in self._changes(place, events[place]))
+                    scores = {one.operator: one.score for one in response.scores} if response.is_last else None
+                    return ScoreFeed(changes, response.next, response.is_whole, scores)
         finally:
-            del self._pages[ask.nonce]
+            del self._pages[request.nonce]
         raise ledger_silent()
 
     def _changes(self, place: int, data: bytes) -> Iterator[ScoreChange]:
@@ -65,7 +65,7 @@ class ScoreReader:
         member = self._node.members.get(account)
         return get_score_key(account, member.operator if member else "")
 
-    def _proven(self, message: Message, turn: Turn) -> None:
+    def _on_proven(self, message: Message, turn: Turn) -> None:
         proven = self._node.transactions.proven(message) if self._pages else None
         if proven is not None and type_tag_in(proven.event) in SCORING:
             for events in self._pages.values():

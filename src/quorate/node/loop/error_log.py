@@ -32,14 +32,14 @@ class FaultLog:
 
     def note(self, source: bytes, fault: Exception) -> None:
         """Count and log an error. `source` is the id of the peer or job that caused it."""
-        whose = source.hex()[:8]
+        source_id = source.hex()[:8]
         if isinstance(fault, QuorateError):
             self.refused += 1
-            self.write(logging.WARNING, whose, f"{type(fault).__name__}: {fault}", kind=type(fault).__name__)
+            self.write(logging.WARNING, source_id, f"{type(fault).__name__}: {fault}", kind=type(fault).__name__)
         else:
             self.faults += 1
-            place = _place(fault)
-            self.write(logging.ERROR, whose, f"a bug in this program, please report it: {place}", kind=place)
+            place = _describe_location(fault)
+            self.write(logging.ERROR, source_id, f"a bug in this program, please report it: {place}", kind=place)
 
     def write(self, level: int, whose: str, text: str, *, kind: str) -> None:
         """Write a log line, unless one with the same source and `kind` was written in the last minute."""
@@ -55,13 +55,13 @@ class FaultLog:
         log.log(level, "%s: %s%s", whose, text, more)
 
 
-def ends_node(fault: Exception) -> bool:
+def ends_node(error: Exception) -> bool:
     """Return whether an error is fatal. The only I/O of handlers is the disk, so a WorldError means that the disk is
     damaged or gone. A full disk is not fatal: only the current work fails."""
-    return isinstance(fault, WorldError) and not isinstance(fault, DiskFull)
+    return isinstance(error, WorldError) and not isinstance(error, DiskFull)
 
 
-def _place(fault: Exception) -> str:
+def _describe_location(error: Exception) -> str:
     """Return an exception's class and stack locations. Its text is omitted, because it may quote private data."""
-    frames = traceback.extract_tb(fault.__traceback__)
-    return f"{type(fault).__name__} at {' > '.join(f'{Path(one.filename).name}:{one.lineno}' for one in frames)}"
+    frames = traceback.extract_tb(error.__traceback__)
+    return f"{type(error).__name__} at {' > '.join(f'{Path(one.filename).name}:{one.lineno}' for one in frames)}"

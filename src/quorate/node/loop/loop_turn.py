@@ -139,11 +139,11 @@ def attempted(fault_log: FaultLog, source: bytes, work: Work, turn: Turn) -> Ite
     try:
         if isinstance(steps := work(part), GeneratorType):
             yield from (True for _ in steps)
-    except Exception as fault:
+    except Exception as error:
         part.undo()
-        if ends_node(fault):
+        if ends_node(error):
             raise
-        fault_log.note(source, fault)
+        fault_log.note(source, error)
         yield False
     else:
         turn.take(part)
@@ -167,12 +167,12 @@ async def in_steps(put: Callable[[Work], None], work: Callable[[Turn], Generator
     def inside(turn: Turn) -> Iterator[None]:
         try:
             result = yield from work(turn)
-        except Exception as fault:
+        except Exception as error:
             if not done.done():
-                done.set_exception(fault)
+                done.set_exception(error)
             raise
         turn.after.append(lambda: None if done.done() else done.set_result(result))
-        turn.failed.append(lambda fault: None if done.done() else done.set_exception(fault))
+        turn.failed.append(lambda error: None if done.done() else done.set_exception(error))
 
     put(inside)
     return await done
