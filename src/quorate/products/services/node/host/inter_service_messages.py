@@ -1,5 +1,5 @@
-"""Letters between services. Each seat of the sender repeats its signature until the receiver has answered, for a day.
-Each seat of the receiver collects the signatures, and then has a message like any other."""
+"""Delivers *letters*: messages between services. Each voting replica of the sender resends its signature for up to a
+day, until acknowledged. The receiver's replicas collect the signatures, then queue the letter as a normal message."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ from quorate.products.services.node.record_cache import ServiceRecords
 from quorate.products.services.rules.inter_service_messages import letter_message, named_letter
 
 UNDER_WAY_MAX = 256
-"""For one service. Its other letters wait on the disk."""
+"""The most letters that one service sends concurrently. Its other letters wait on disk."""
 COLLECTED_MAX = 1_024
-"""For one sending service."""
+"""The most partly signed letters that are kept for one sending service."""
 AGAIN_S_MIN, AGAIN_S_MAX = 0.5, 60.0
 LOOK_S = 10.0
 NAME_MS = 5_000
-"""How long the ledger's answer for a name is used."""
+"""How long the result of a service name lookup is cached."""
 
 
 @dataclass
@@ -44,7 +44,7 @@ class _Delivery:
 
 
 class InterServiceMessages:
-    """The letters of all services of one member."""
+    """Sends and receives the letters of all services of one member."""
 
     def __init__(self, context: HostContext, services: dict[Digest, HostedService]) -> None:
         self._node = context.node
@@ -62,7 +62,7 @@ class InterServiceMessages:
     # Sending
 
     async def watch(self) -> None:
-        """Finds the letters that waited for room, a restart, or a history that came later."""
+        """Periodically send stored letters that were delayed by the limit, a restart or missing history."""
         while True:
             for hosted in list(self._services.values()):
                 for row in islice(hosted.rows.saved_names(UNSENT), UNDER_WAY_MAX):
@@ -107,7 +107,7 @@ class InterServiceMessages:
             del self._deliveries[key]
 
     async def _service_named(self, name: str) -> ServiceRecord | None:
-        """Letters for one name share a question."""
+        """Look up a service by name. Letters to the same name share one ledger request."""
         if name not in self._names or self._node.now() - self._names[name][0] > NAME_MS:
             self._names[name] = self._node.now(), asyncio.ensure_future(self._asked(name))
         return await asyncio.shield(self._names[name][1])
@@ -146,7 +146,7 @@ class InterServiceMessages:
             hosted.make_progress(turn)
 
     def _collect(self, sender: ServiceRecord, named: NamedLetter, new: SeatSignature) -> list[SeatSignature]:
-        """The signatures of a letter, once they are enough."""
+        """Add a signature to a letter. Return all its signatures once there are enough, and an empty list before."""
         letters = self._collected.setdefault(sender.service, OrderedDict())
         letters.setdefault(named, {})[new.member] = new.signature
         present = [SeatSignature(*one) for one in letters[named].items() if sender.seat_of(one[0])]

@@ -1,4 +1,4 @@
-"""Who a member is in one service, and how it reaches the others."""
+"""A member's role in one service, and how it sends messages to the other members."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.node.node import Node
 
 
 class MemberContext:
-    """`heard` has the time of the last message of each member about this service."""
+    """A member's view of one service. `heard` maps each member to the time of its last message about the service."""
 
     def __init__(self, node: Node, key: SlotKey, record: ServiceRecord) -> None:
         self.node, self.key, self.record = node, key, record

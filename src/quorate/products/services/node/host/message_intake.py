@@ -1,4 +1,4 @@
-"""Takes messages for a service, passes them on to its leader, and sends the agreed replies."""
+"""Accepts messages for a service, forwards them to its leader, and sends back the agreed replies."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CROWDED = sentence(503, "too many messages wait for this service; try again in a
 
 
 class MessageIntake:
-    """`is_passed_over` says that the last slot has left out a message that had waited too long."""
+    """A member's message queue. `is_passed_over` is set if the last slot omitted a message that had waited too long."""
 
     def __init__(self, place: MemberContext, replica: ServiceReplica) -> None:
         self.waiting = WaitingMessages()
@@ -47,7 +47,7 @@ class MessageIntake:
         self._protocol = place.node.members.protocol
 
     def why_halted(self) -> str:
-        """Every message and every read asks. The answer looks a minute ahead, so it holds for a second."""
+        """Return why the service is halted, or "". The result looks a minute ahead, so it is cached for a second."""
         record = self._place.record
         head = self._replica.head
         now_ms = self._place.node.ports.clock.now_ms()
@@ -75,7 +75,7 @@ class MessageIntake:
         return node.evidence.directory.get(gateway) if gateway in node.members.ids else None
 
     def _is_warranted(self, message: ServiceMessage) -> bool:
-        """Nobody tells this node when the sender of a letter ends or gets other members, so it asks."""
+        """Check a message's authorization. For another service's message, refresh that service's cached record."""
         node, asked = self._place.node, list[Digest]()
         records = node.part(ServiceRecords)
 
@@ -84,12 +84,12 @@ class MessageIntake:
             return records.known(service)
 
         is_proved = is_warranted(self._place.record, node.network, message, record_of)
-        if asked:  # false letters share one question, and must not keep the one for a proved letter from being asked
+        if asked:  # forged messages share one rate limit, so they cannot block the refresh for a valid message
             records.refresh(asked[0], asked[0] if is_proved else self._place.record.service)
         return is_proved
 
     def sent(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:
-        """A member may be a gateway too, so whoever sends a message gets the reply."""
+        """Handle a message from `sender`. The sender always gets the reply, since a member may also be a gateway."""
         key = message_id(message)
         if entry := self._replica.history.entry_of_message(key):
             self._reply(entry, {key: [sender]}, turn)
@@ -99,10 +99,10 @@ class MessageIntake:
             gateways.add(sender)
 
     def take(self, sender: NodeId, key: Digest, message: ServiceMessage) -> WebReply | None:
-        """Lets a message wait, or returns its refusal."""
+        """Queue a message, or return the error reply that rejects it."""
         place, now = self._place, self._now()
         if waiting := self.waiting.get(key):
-            # Members that kept each other's messages alive would never forget one.
+            # On a follower, only the first sender renews a message, or members would keep it alive forever.
             waiting.sent_ms = now if place.leads or sender == waiting.sender else waiting.sent_ms
             return None
         if refusal := self.find_refusal(message):
@@ -114,7 +114,7 @@ class MessageIntake:
         return None
 
     def find_refusal(self, message: ServiceMessage) -> WebReply | None:
-        """Return the reply to a new message that this member does not take now, or None."""
+        """Return the error reply if this member cannot accept the new message now, or else None."""
         if reason := self.why_halted():
             return sentence(503, reason)
         if not self._place.votes:
@@ -122,7 +122,7 @@ class MessageIntake:
         return self._refusal(message)
 
     def outcome(self, key: Digest) -> asyncio.Future[MessageOutcome]:
-        """It is done when the message is agreed, and cancelled if the message stops waiting before."""
+        """Return a future for the message's agreed outcome. It is cancelled if the message is dropped first."""
         future = self._awaited.setdefault(key, asyncio.get_running_loop().create_future())
         if entry := self._replica.history.entry_of_message(key):
             self._resolve(entry)
@@ -142,33 +142,33 @@ class MessageIntake:
         served = [self.waiting.get(one.answered.message) for one in entry.outcomes] if entry.slot.decision else []
         self._answer(entry, turn)
         oldest = next(iter(self.waiting.values()), None)
-        # The time that the slot took to run is not the leader's fault.
+        # The leader is not blamed for the time that the slot took to run.
         slot_age_ms = max(0, self._place.node.ports.clock.now_ms() - entry.slot.time_ms)
         waited_ms = self._now() - slot_age_ms - oldest.since_ms if oldest else 0
         if entry.slot.decision is None:
             self.is_passed_over = waited_ms > (UNANSWERED_MS if has_room(entry.slot) else CROWDED_OUT_MS)
         elif not count_undone(entry.slot) or entry.slot.messages[-1].origin != "timer":
-            # A split cuts a slot short. A leader that serves the queue in its order is not to blame for the wait.
+            # Differing results cut a slot short. A leader that serves the queue in order is not blamed for the wait.
             is_in_order = oldest is not None and any(
                 one is not None and one.since_ms <= oldest.since_ms + UNANSWERED_MS for one in served
             )
             self.is_passed_over = waited_ms > CROWDED_OUT_MS and not is_in_order
 
     def drop_refused(self) -> None:
-        """Protocol or gateways may have changed. Nobody would follow a slot with a visit that was taken before."""
+        """Drop visitors' messages that a new protocol or gateway list forbids. Members would reject their slot."""
         for key, waiting in list(self.waiting.items()):
             if waiting.message.origin == "visitor" and self._refusal(waiting.message):
                 self.waiting.remove(key)
 
     def enter(self) -> None:
-        """The next leader gets every message, and time for it."""
+        """Start a new term: resend every message to the new leader, and restart its waiting time."""
         self.drop_refused()
         self.is_passed_over, self._new = False, list(self.waiting.values())
         for waiting in self._new:
             waiting.since_ms = self._now()
 
     def tick(self, turn: Turn) -> None:
-        """Entries also come with a snapshot, and not only through `served`."""
+        """Expire or resend waiting messages, and answer those whose entries arrived by a state transfer."""
         if self._protocol != (protocol := self._place.node.members.protocol):
             self._protocol = protocol
             self.drop_refused()

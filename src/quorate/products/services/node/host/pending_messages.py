@@ -1,4 +1,4 @@
-"""The messages that have come to a member and have no number yet, with those who wait for their replies."""
+"""A member's queue of messages that have not been ordered yet, with the gateways that wait for their replies."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from quorate.products.services.rules.failure_detector import CROWDED_OUT_MS
 
 SENDER_MESSAGES_MAX, SENDER_BYTES_MAX = 512, 16 * MIB
 MESSAGES_MAX, BYTES_MAX = 2_048, 64 * MIB
-"""For all senders but members, so that a full queue does not make a leader ignore them."""
+"""The total limits. Members are exempt, so that a leader with a full queue still accepts what they forward."""
 FORGOTTEN_MS = CROWDED_OUT_MS + 10_000
-"""A message that nobody has sent again for so long is dropped. By then a leader that leaves it out is replaced."""
+"""A message that is not resent within this time is dropped. By then a leader that ignores it has been replaced."""
 
 
 @dataclass
 class WaitingMessage:
-    """`sender` was the first to bring it. It has waited for this leader `since_ms`."""
+    """A queued message. `sender` delivered it first, and `since_ms` is when it began to wait for the current leader."""
 
     message: ServiceMessage
     sender: NodeId
@@ -31,14 +31,14 @@ class WaitingMessage:
 
 
 class WaitingMessages(dict[Digest, WaitingMessage]):
-    """By their ids, the oldest first."""
+    """The queued messages by id, oldest first."""
 
     def __init__(self) -> None:
         super().__init__()
         self._counts, self._bytes = Counter[NodeId](), Counter[NodeId]()
 
     def take(self, key: Digest, waiting: WaitingMessage, *, is_member: bool) -> bool:
-        """False if there is no room."""
+        """Add a message, or return False if the queue or the sender's share of it is full."""
         sender, size = waiting.sender, message_bytes(waiting.message)
         is_full = len(self) >= MESSAGES_MAX or self._bytes.total() + size > BYTES_MAX
         has_enough = self._counts[sender] >= SENDER_MESSAGES_MAX or self._bytes[sender] + size > SENDER_BYTES_MAX
@@ -56,7 +56,7 @@ class WaitingMessages(dict[Digest, WaitingMessage]):
         return waiting
 
     def next_slot(self, is_ready: Callable[[Digest, ServiceMessage], bool]) -> Iterator[ServiceMessage]:
-        """The oldest messages that fit into one slot, with room for a tick."""
+        """Yield the oldest ready messages that fit into one slot, leaving room for a timer message."""
         count, size_bytes = 1, 4 * MESSAGE_OVERHEAD_BYTES
         for key, waiting in self.items():
             if is_ready(key, waiting.message):

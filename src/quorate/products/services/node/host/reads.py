@@ -1,6 +1,5 @@
-"""Reads at a member: it runs them for gateways, and hands out the pieces of sites.
-
-Any node of the network may ask. So every queue has a limit, and one node gets at most half of it.
+"""A member's read path: it runs read-only requests for gateways, and serves the chunks of static sites.
+Any node may send requests, so every queue is limited, and one node gets at most half of it.
 """
 
 from __future__ import annotations
@@ -56,13 +55,13 @@ Asked = TypeVar("Asked", AskOutlook, AskRead, AskSitePieces, AskEvents)
 READS_AT_ONCE, READS_MAX = 2, 256
 BEHIND_MS, LOOK_MS, QUEUED_MS = 1_000, 100, 5_000
 AGAIN_MS = 30_000
-"""A read is repeated only so long after its state was the present one. Otherwise a stranger could read the past."""
+"""A read can be rerun on an old state only this long after it was current. Otherwise anyone could read past states."""
 FORMER_SITE_MS = 600_000
-"""So long after a new version, downloads of the former one can go on."""
+"""How long the previous version of a site can still be downloaded after an update."""
 
 
 class _Reads:
-    """Of one service. `sites` has the pieces of each site that is handed out, and until when."""
+    """The read state of one service. `sites` maps each served site to its chunk digests and its expiry time."""
 
     def __init__(self) -> None:
         self.under_way: set[tuple[NodeId, bytes]] = set()
@@ -83,7 +82,7 @@ class _Reads:
 
 
 class MemberReading:
-    """`committed` must get every entry."""
+    """Handles the reads of all services of a member. `committed` must be called for every entry."""
 
     def __init__(self, node: Node, services: Mapping[Digest, HostedService], traffic: MemberTraffic) -> None:
         self._node, self._services = node, services
@@ -95,7 +94,7 @@ class MemberReading:
         self._on(AskEvents, self._events_asked)
 
     def load(self, hosted: HostedService) -> int:
-        """From 0 to 1000 (see `ReadMeter`)."""
+        """Return the service's read load, from 0 to 1000 (see `ReadMeter`)."""
         return self._of(hosted).meter.load(self._node.now())
 
     async def notes(self, hosted: HostedService, ask: AskReadNotes) -> ReadNotes:
@@ -122,7 +121,7 @@ class MemberReading:
         def read(message: Message, turn: Turn) -> None:
             ask = decode(message.body, kind)
             hosted, said = self._services.get(ask.service), None
-            # A former member gets no more messages, so its state grows old.
+            # A former member receives no more messages, so its state is stale.
             if hosted and self._node.node_id in hosted.record.members:
                 said = answer(hosted, message.sender, ask)
             elif isinstance(ask, AskRead | AskSitePieces):
@@ -151,7 +150,8 @@ class MemberReading:
         )
 
     def _note_site(self, hosted: HostedService) -> None:
-        """Ends the time of former sites. The pieces of a site are listed when the first of them is asked for."""
+        """Schedule or apply the expiry of replaced sites. A site's chunks are listed only when it is first
+        requested."""
         reads = self._of(hosted)
         now = self._node.now()
         present = _site_of(hosted, hosted.head)
@@ -213,7 +213,7 @@ class MemberReading:
 
     async def _read_in_turn(self, hosted: HostedService, gateway: NodeId, ask: AskRead) -> ReadServed | PassReason:
         reads, now = self._of(hosted), self._node.now
-        # Before message 0 there is no program. A restarted member knows that it is behind.
+        # There is no program before message 0. A restarted member also waits until it has caught up.
         least = ask.again.at.count if ask.again else max(1, ask.least, hosted.replica.target.count)
         until = now() + BEHIND_MS
         while hosted.head.count < least and now() < until:
@@ -250,10 +250,10 @@ class MemberReading:
         return ReadServed(ask.nonce, moment, reply, signature, is_native=bool(release and release.is_native))
 
     def _chunk_reply(self, gateway: NodeId, ask: AskRead, reply: WebReply) -> WebReply | None:
-        """Return the reply as it is signed and sent, or None if there is no room to keep a large body."""
+        """Return the reply in the form that is signed and sent, or None if there is no memory for a large body."""
         if len(reply.body) <= READ_REPLY_BYTES_MAX:
             return reply
-        if ask.again:  # a check compares only the roots
+        if ask.again:  # a verifying read compares only the root digests
             return WebReply(reply.status, reply.headers, b"", put_body(HeldPieces(), reply.body))
         body = self._node.part(BodyTransfer).offer_reply(gateway, ask.nonce, reply.body)
         return WebReply(reply.status, reply.headers, b"", body) if body else None
@@ -265,7 +265,9 @@ def _site_of(hosted: HostedService, head: ServiceHead) -> Digest | None:
 
 
 def _head_of(hosted: HostedService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
-    """`unknown` counts against the first reader. A true head that is no longer at hand must not."""
+    """Return the head at which to rerun a read, or the reason for declining.
+    `unknown` counts against the member that ran the read first, so a real head that was evicted gives `unable`.
+    """
     at = moment.at
     if not now - AGAIN_MS <= moment.time_ms <= now + 2 * TIME_OFF_MS_MAX:
         return "unknown"

@@ -1,5 +1,5 @@
-"""A member's copy of a service: its head, and the work that moves it on. It runs one slot at a time, and commits the
-entry once that is agreed. If it has missed many slots, or has reached another result, it takes the agreed state."""
+"""A member's copy of a service. It runs one slot (a block of messages) at a time, and commits the entry once that is
+agreed. If it has missed many slots or computed a different result, it fetches the agreed state from other members."""
 
 from __future__ import annotations
 
@@ -46,21 +46,21 @@ from quorate.products.services.runtime.runner_interface import AppRunner
 RECENT_HEADS = 32
 MISSED_MESSAGES_MAX = 128
 MISSED_S = 10.0
-"""So long a member fetches missed slots. A liar could give them slowly for minutes."""
+"""The time limit for fetching missed slots. A malicious member could otherwise send them slowly for minutes."""
 BACKLOG_SLOTS, BACKLOG_BYTES = 256, 32 * MIB
 SNAPSHOT_MS, SNAPSHOT_BYTES = 5_000, 32 * MIB
 SWEEP_BYTES_MIN = 64 * MIB
 BEHIND_MS = 200
-"""A proof may overtake its slot. So long a member waits for the slot."""
+"""How long a member waits for a slot whose proof has arrived first."""
 AGAIN_S = 0.25
 _SNAPSHOT = b"snapshot"
 
 OWN_RUN_S = 1.0
-"""How long a member waits for its own run of a draft that is decided already, before it fetches the ends."""
+"""How long a member waits for its own run of an already decided draft, before it fetches the results from others."""
 
 
 class RunningTrial(NamedTuple):
-    """The last trial that the owner has asked for. The pieces of `head` stay until it is done."""
+    """The owner's latest trial run. The chunks of `head` are kept until it finishes."""
 
     ask: AskTrial
     head: ServiceHead
@@ -68,8 +68,8 @@ class RunningTrial(NamedTuple):
 
 
 class ServiceReplica:
-    """`at` is the place of `head`. `ran` is an entry after it that is not agreed yet. `target` is the furthest place
-    that is known to be agreed. `make_progress` is called in a turn whenever work beside the loop has ended."""
+    """`at` is the position of `head`, and `target` the furthest position known to be agreed. `ran` is the next entry,
+    computed but not yet agreed. `make_progress` is queued on the node's loop whenever a background task ends."""
 
     def __init__(
         self, node: Node, rows: ServiceRows, runner: AppRunner, record: Callable[[], ServiceRecord], make_progress: Work
@@ -111,7 +111,7 @@ class ServiceReplica:
         return self.target.count > self.at.count
 
     def head_at(self, count: int) -> ServiceHead | None:
-        """A recent head, whose pieces are still here."""
+        """Return the head after `count` messages, if it is recent enough that its chunks are still stored."""
         return next((head for head in self.recent if head.count == count), None)
 
     def slot(self, digest: Digest) -> MessageSlot | None:
@@ -121,7 +121,7 @@ class ServiceReplica:
         return self._proofs.get(slot)
 
     def offer(self, digest: Digest, slot: MessageSlot) -> None:
-        """Keeps a slot at hand, in case it is agreed."""
+        """Cache a slot in case it is agreed later."""
         if digest not in self._backlog:
             self._backlog[digest] = slot
             self._backlog_bytes += _bytes_of(slot)
@@ -129,7 +129,7 @@ class ServiceReplica:
             self._backlog_bytes -= _bytes_of(self._backlog.popitem(last=False)[1])
 
     def learn(self, place: Milestone, agreed: AgreedSlot | None = None) -> None:
-        """Notes a place that is agreed."""
+        """Record that a position is agreed, and cache its proof."""
         self.target = max(self.target, place, key=lambda one: one.count)
         if agreed is not None:
             self._proofs[agreed.result.slot] = agreed
@@ -150,7 +150,7 @@ class ServiceReplica:
         return self.history.bodies.has(body)
 
     def can_run(self, message: ServiceMessage) -> bool:
-        """Whether the release that a message orders is here, and fits this machine. It begins to fetch what is not."""
+        """Return whether this machine has the body or release that a message needs, and can run it. Fetch if not."""
         if (order := order_in(message)) is None:
             return self.has_body(message)
         roots = [Branch(order.release, RELEASE)]
@@ -171,9 +171,8 @@ class ServiceReplica:
         return release.kind == "site" or not self.program.runner.lacks(release)
 
     def begin_draft(self, draft: MessageSlot, *, is_urgent: bool) -> None:
-        """Begins to run a draft that follows the head. `ends.own` gets the result.
-
-        An earlier draft that still runs is ended only if this one `is_urgent`, because the app must then start anew."""
+        """Start running a draft that follows the head; the result goes to `ends.own`. An earlier run is cancelled only
+        if this draft `is_urgent`, because cancelling restarts the app."""
         if (task := self._tasks.get("draft")) is None:
             self._drafted = draft
             self._begin("draft", partial(self.ends.run_draft, self.head, draft))
@@ -188,7 +187,7 @@ class ServiceReplica:
             self._node.put(self._make_progress)
 
     def has_ends(self, slot: MessageSlot) -> bool:
-        """Whether the ends that a slot names are stored, so that it may be held. It begins to fetch what is not."""
+        """Return whether a slot's call results are stored, so that it may be accepted. Start fetching them if not."""
         if slot.decision is None or slot.number < self.at.count:
             return True
         if slot.before != self.at.head:
@@ -198,17 +197,17 @@ class ServiceReplica:
         return is_stored
 
     def note_former_member(self, member: NodeId) -> None:
-        """Notes who has brought the slot that the ledger requires. It may be the only one that has its ends."""
+        """Record the former member that sent the slot the ledger requires. Only it may have that slot's results."""
         self._others.former = member
 
     def follows_undone_tick(self) -> bool:
-        """Whether the last message is an undone tick. The next slot then needs no tick, or a timer that always splits
-        would keep every other message out."""
+        """Return whether the last message is a rolled-back timer tick. The next slot then needs no tick, because a
+        timer on whose result the members always differ would block all other messages."""
         entry = self.history.entry_of(self.at.count - 1)
         return entry is not None and count_undone(entry.slot) > 0 and entry.slot.messages[-1].origin == "timer"
 
     def advance(self, held: MessageSlot | None, turn: Turn) -> Iterator[SlotEntry]:
-        """Commits and yields an entry if it is agreed, and begins the next work. `held` may run before it is agreed."""
+        """Commit and yield an agreed entry, and start the next task. The slot `held` may run before it is agreed."""
         self._held = held
         if self.history.gaps:
             self._begin("history", self._others.history)
@@ -232,7 +231,7 @@ class ServiceReplica:
             self._begin("snapshot", self._catch_up)
 
     def _agreed_slot(self) -> MessageSlot | None:
-        """After a restart the own history has the next slots."""
+        """Return the next agreed slot, if known. After a restart, it may be in this member's own history."""
         if entry := self.history.entry_from(self.at.count):
             self.learn(compute_milestone(entry.head))
             return entry.slot
@@ -250,7 +249,7 @@ class ServiceReplica:
         return known is not None and known.head == entry.head
 
     def _commit(self, entry: SlotEntry) -> SlotEntry:
-        """The entry needs no save of its own: it goes to disk before, or with, the slot that replaces the held one."""
+        """Commit an entry. No save is needed: it reaches the disk no later than the next slot that is accepted."""
         known = self.history.entry_from(entry.slot.number)
         entry = known or replace(entry, agreed=self._proofs.get(entry.head.slot))
         if known is None:
@@ -272,7 +271,7 @@ class ServiceReplica:
         self.moved_ms = self._node.now()
 
     async def _take_decided(self, slot: MessageSlot) -> SlotEntry:
-        """Returns the entry of a slot with a decision, once its state is stored. Nothing runs."""
+        """Fetch the results and state of an already decided slot, and return its entry. No app code runs."""
         known = self.history.entry_from(slot.number)
         if known is not None and known.slot == slot:
             await self.ends.fetch([Branch(known.head.state, FOLDER)])
@@ -281,7 +280,7 @@ class ServiceReplica:
         return await self.program.apply(self.head, slot)
 
     def _is_deciding(self) -> bool:
-        """Whether chunks that no head here names may be needed: those of a draft, or of a held slot with a decision."""
+        """Return whether a draft or an accepted native slot may need chunks that no local head refers to."""
         held = self._held
         is_held = held is not None and held.decision is not None and held.number >= self.at.count
         return (
@@ -289,7 +288,7 @@ class ServiceReplica:
         )
 
     async def _catch_up(self) -> None:
-        """A few missed slots are run like those after a restart, so that no stream loses their events."""
+        """Fetch the missed slots if they are few, so that streams keep their events. Otherwise fetch the state."""
         if self.target.count - self.at.count > MISSED_MESSAGES_MAX or self.history.entry_from(self.at.count):
             return await self._take_snapshot()
         try:
@@ -303,7 +302,7 @@ class ServiceReplica:
     async def _take_snapshot(self) -> None:
         entry = await self._others.snapshot(self.target)
         start = self.at.count
-        while known := self.history.entry_from(start):  # if the own history has given another result this time
+        while known := self.history.entry_from(start):  # skip stored entries whose rerun gave a different result
             start = known.head.count
         self.history.add(replace(entry, agreed=self._proofs.get(entry.head.slot)), releases_in(entry))
         gap = HistoryGap(start, entry.slot.number, entry.head.before, entry.slot.time_ms)
@@ -328,20 +327,20 @@ class ServiceReplica:
         self._rows.put(OWN, _SNAPSHOT, encode(self.head))
         self._saved, self._saved_ms = self.head, self._node.now()
         has_grown = self.chunks.stored_bytes > max(SWEEP_BYTES_MIN, self.head.state_bytes)
-        # After a restart, the history may go on with entries whose states cannot be made again.
+        # After a restart, the history may continue with entries whose states cannot be recomputed.
         is_at_end = not self._is_deciding() and self.history.entry_from(self.at.count) is None
         if (has_grown or self.uploads.is_due) and "history" not in self._tasks and is_at_end:
             self.chunks.sweep([*recent, *releases, *self.history.bodies.roots], self.uploads.spared)
             self.uploads.is_due = False
 
-    # Work beside the loop
+    # Background tasks
 
     def _begin(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
         if name not in self._tasks:
             self._tasks[name] = asyncio.ensure_future(self._work(name, work))
 
     async def _work(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
-        """Whatever fails is begun again by `advance`. A disk that fails ends the node at its next save."""
+        """Run a background task. `advance` retries it after a failure; a disk error stops the node at its next save."""
         try:
             await work()
         except Exception as fault:
@@ -366,7 +365,7 @@ def _bytes_of(slot: MessageSlot) -> int:
 
 
 class DraftRun(NamedTuple):
-    """This member's run of `draft`: the digest of each end, and each log."""
+    """This member's run of `draft`: the digest of each call's result, and each call's log."""
 
     draft: MessageSlot
     ends: tuple[Digest, ...]
@@ -374,12 +373,9 @@ class DraftRun(NamedTuple):
 
 
 class DecidedEnds:
-    """The ends of native calls at one member. A native call is never run again, so its end and its state go to disk
-    before the member holds the block that names them.
-
-    An end is a chunk like any other, so members fetch it from each other by its digest. `own` is this member's last
-    run of a draft. Its chunks are only in memory.
-    """
+    """A member's store for the results ("ends") of native calls. These calls are never rerun, so results and state are
+    written to disk before the member accepts their block. A result is a chunk, which members fetch from each other by
+    digest. `own` is this member's latest run of a draft, whose chunks are only in memory."""
 
     def __init__(self, program: ServiceProgram, chunks: ChunkStore, others: StateTransfer) -> None:
         self._program = program
@@ -390,7 +386,7 @@ class DecidedEnds:
         self._running: tuple[Digest, asyncio.Event] | None = None
 
     def is_needed_after(self, head: Digest) -> bool:
-        """Return whether chunks that no head names yet may be needed for the block after `head`."""
+        """Return whether the block after `head` may need chunks that no head refers to yet."""
         slots = (self.own.draft if self.own else None, self._stored)
         return any(slot is not None and slot.before == head for slot in slots)
 
@@ -410,9 +406,9 @@ class DecidedEnds:
             done.set()
 
     def store_own(self, slot: MessageSlot) -> bool:
-        """Store the ends of a block if this member has reached them itself. Return whether they are stored.
-
-        They reach the disk with the next save of the node, which is the one that holds the block."""
+        """Store a block's results if this member computed them itself, and return whether they are stored.
+        They reach the disk with the node's next save, which is the save that records the block.
+        """
         assert slot.decision is not None
         ends, own = slot.decision.ends, self.own
         is_own = own is not None and own.draft.before == slot.before and own.ends[: len(ends)] == ends
@@ -422,7 +418,7 @@ class DecidedEnds:
         return slot == self._stored
 
     async def store(self, slot: MessageSlot) -> None:
-        """Store the ends of a block and their state, from wherever they are. Raise NotServing if nobody has them."""
+        """Store a block's results and state, fetching them if needed. Raises NotServing if no member has them."""
         assert slot.decision is not None
         if slot != self._stored and self._running is not None and self._running[0] == slot.before:
             await asyncio.wait([waiting := asyncio.ensure_future(self._running[1].wait())], timeout=OWN_RUN_S)
@@ -433,11 +429,11 @@ class DecidedEnds:
             self._stored = slot
 
     async def fetch(self, roots: Sequence[Branch]) -> None:
-        """Store all that lies under `roots`, and fetch what is missing."""
+        """Store all chunks under `roots`, fetching those that are missing."""
         await self._others.pieces(roots)
         self._chunks.persist(roots, is_whole=True)
 
     def _list_roots(self, ends: Sequence[Digest]) -> list[Branch]:
-        """Return the ends, and the state after the last one. Nothing continues from the states between them."""
+        """Return the roots of the results and of the final state. The intermediate states are never needed."""
         state = [Branch(read_end(self._chunks, ends[-1]).state.folder, FOLDER)] if ends else []
         return [*(Branch(end, DATA) for end in ends), *state]

@@ -1,6 +1,5 @@
-"""Slots at one member: the leader opens them, each member holds, runs and signs them, and all count the signatures.
-`products/services/rules/voting_rules.py` says what may be signed. A slot with native calls is a draft first
-(`drafts.py`)."""
+"""Replicates slots (blocks of messages). The leader proposes a slot; each member accepts ("holds"), runs and signs it,
+and counts the signatures. See `rules/voting_rules.py` for what may be signed, and `drafts.py` for native calls."""
 
 from __future__ import annotations
 
@@ -41,7 +40,7 @@ from quorate.products.services.rules.voting_rules import Keeping
 log = logging.getLogger("quorate.node")
 
 AWAKE_MS = 3_000
-"""So long after its last slot a leader goes on beating."""
+"""How long a leader keeps sending frequent heartbeats after its last slot."""
 SLEEPING_BEAT_MS = 30_000
 AGAIN_MS = 2 * BEAT_MS
 _SAVED = b"keeping"
@@ -53,9 +52,10 @@ class _Saved(msgspec.Struct, frozen=True):
 
 
 class SlotOrder:
-    """`opened` is the last slot that this member has held, in whichever term. `wrong` has the times at which members
-    have signed other results than the agreed ones. A member that `is_forgetful` may have signed in a term before, so it
-    vows in each that it enters."""
+    """One member's part in ordering a service's slots. `opened` is the last slot that it accepted, in any term.
+    `wrong` records when each member signed a result other than the agreed one. A member that `is_forgetful` may have
+    lost track of what it signed, so it casts a view-change vote (`vow`) in every term that it enters.
+    """
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class SlotOrder:
 
     @property
     def draft(self) -> MessageSlot | None:
-        """The draft for the next slot, until this member holds that slot."""
+        """The draft for the next slot, until this member has accepted that slot."""
         return self.drafts.find_draft(self.state.base.head) if self.state.open is None else None
 
     @property
@@ -120,7 +120,7 @@ class SlotOrder:
         self._rans = {}
         self.drafts.enter()
         self._replica.learn(self.state.base)
-        self._replica.ran = None  # if the members have differed, a second run may unite them
+        self._replica.ran = None  # if the members' results differed, a second run may make them agree
         self._awake_ms, self._said_ms = self._now(), 0
         (self.vow if self.is_forgetful else self._save)(turn)
 
@@ -128,7 +128,7 @@ class SlotOrder:
         self.state = voting_rules.vowed(self.state)
         self._save(turn)
 
-    # Messages of members
+    # Messages from other members
 
     def slot_opened(self, sender: NodeId, opened: SlotOpened, turn: Turn) -> None:
         record, lead = self._place.record, opened.signed.lead
@@ -169,7 +169,7 @@ class SlotOrder:
         result = ran.result
         before = self._rans.get(sender)
         if ran == before and result.after.count <= self.state.base.count:
-            self._beat([sender], turn)  # it repeats itself, so it has missed the signatures of others
+            self._beat([sender], turn)  # the sender repeats its result, so it has missed the other signatures
         if (result.service, result.term, result.slot) != (record.service, record.term, ran.signed.lead.slot):
             return
         is_new = before is None or ran.signed.lead.before.count > before.signed.lead.before.count
@@ -189,7 +189,7 @@ class SlotOrder:
             return
         known = self._replica.proof(agreed.result.slot)
         if known is not None and known.result.term >= agreed.result.term:
-            self.state = voting_rules.advanced(self.state, known)  # it may have come before this member knew its term
+            self.state = voting_rules.advanced(self.state, known)  # the proof may have arrived before its term began
         elif is_agreed(self._place.record, agreed):
             self._agree(agreed)
 
@@ -219,7 +219,7 @@ class SlotOrder:
     # Steps
 
     def make_progress(self, turn: Turn) -> bool:
-        """Returns whether the replica has something new to do."""
+        """Sign, propose or accept the next slot if possible. Return whether the replica has new work."""
         before = self.state
         self._sign(turn)
         if self.state.open is None:
@@ -244,14 +244,14 @@ class SlotOrder:
             self._place.send(self._place.others, opened, turn, after_save=True)
 
     def _decide_next_slot(self, turn: Turn) -> tuple[MessageSlot | None, tuple[SignedDraftResult, ...]]:
-        """Returns the slot that can be opened now, if any, and the results that bear out its decision."""
+        """Return the slot that can be proposed now, if any, and the signed results that support its decision."""
         replica = self._replica
         if self.draft is None:
             slot = self._next_slot()
             if slot is None or (first := replica.program.find_native(replica.head, slot.messages)) is None:
                 return slot, ()
             has_tick = slot.messages[0].origin == "timer"
-            if first > has_tick:  # the messages before the order of a native release run as usual
+            if first > has_tick:  # messages before the switch to a native release run as usual
                 return replace(slot, messages=slot.messages[:first]), ()
             if has_tick and len(slot.messages) > 1 and replica.follows_undone_tick():
                 slot, has_tick = replace(slot, messages=slot.messages[1:]), False
@@ -293,11 +293,11 @@ class SlotOrder:
         (opened, arrived_ms), record = self._offered, self._place.record
         if not voting_rules.may_hold(self.state, record, opened.signed.lead):
             return
-        # An honest member has admitted the slot that the ledger requires, or no vow would have shown it.
+        # A slot that the ledger requires came from view-change votes, so an honest member has already validated it.
         if voting_rules.required_slot(self.state, record) is None:
             if not self._accepts(opened):
                 return
-            # The time of a slot with a decision was judged when its draft arrived.
+            # The timestamp of a slot with a decision was checked when its draft arrived.
             if opened.slot.decision is None and arrived_ms - opened.slot.time_ms > TIME_OFF_MS_MAX:
                 log.warning(
                     "a block of requests for %s arrived late, or the clock of this machine or of the leader is wrong",
@@ -308,7 +308,7 @@ class SlotOrder:
             self._hold(opened, turn)
 
     def _accepts(self, opened: SlotOpened) -> bool:
-        """Whether the leader's slot may follow. One with native calls needs a decision that the results bear out."""
+        """Return whether the leader's slot is valid. Native calls also need a decision that the results support."""
         slot, replica = opened.slot, self._replica
         if slot.decision is None:
             return self._admits(slot) and replica.program.find_native(replica.head, slot.messages) is None
@@ -323,7 +323,7 @@ class SlotOrder:
         return (
             self._is_ready()
             and slot.time_ms <= self._civil() + TIME_OFF_MS_MAX
-            # The leader has judged at the time of its slot, and a halt may have begun or ended since.
+            # The leader checked at the slot's timestamp, and a halt may have begun or ended since.
             and not (self._intake.why_halted() and describe_halt(self._place.record, replica.head, slot.time_ms))
             and may_follow(replica.head, ticking, slot, self._intake.is_new)
             and all(map(replica.can_run, slot.messages))
@@ -359,11 +359,11 @@ class SlotOrder:
             self._count(place.own, ran)
 
     def _own_result(self) -> SlotRan | None:
-        """This member's signature for the open slot."""
+        """Return this member's signed result for the open slot, if it has one."""
         ran = self._rans.get(self._place.own)
         return ran if ran is not None and ran.signed == self.state.open else None
 
-    # Repeating
+    # Retransmission
 
     def tick(self, turn: Turn) -> None:
         place, now = self._place, self._now()
