@@ -55,10 +55,10 @@ class _Draft:
 class SlotDrafts:
     """Tracks the current draft and the members' results. `size` limits the messages in this member's next draft."""
 
-    def __init__(self, place: MemberContext, replica: ServiceReplica) -> None:
-        self._place = place
+    def __init__(self, ctx: MemberContext, replica: ServiceReplica) -> None:
+        self._place = ctx
         self._replica = replica
-        self._now = place.node.now
+        self._now = ctx.node.now
         self.size = SLOT_MESSAGES_MAX
         self._draft: _Draft | None = None
         self._results: dict[NodeId, tuple[DraftRan, int]] = {}
@@ -111,31 +111,31 @@ class SlotDrafts:
 
     def draft_ran(self, sender: NodeId, ran: DraftRan, turn: Turn) -> None:
         """Store a member's latest result. Only the leader, which forwards it, has to verify the signature."""
-        place, signed, known = self._place, ran.signed, self._results.get(sender)
-        seat, result = place.record.seat_of(sender), signed.result
-        if seat is None or signed.by.member != sender or result.term != place.record.term:
+        ctx, signed, known = self._place, ran.signed, self._results.get(sender)
+        seat, result = ctx.record.seat_of(sender), signed.result
+        if seat is None or signed.by.member != sender or result.term != ctx.record.term:
             return
         if len(ran.logs) != len(result.messages) or (known is not None and known[0].signed == signed):
             return
-        if not place.leads or has_signed(seat, result, signed.by.signature):
+        if not ctx.leads or has_signed(seat, result, signed.by.signature):
             self._results[sender] = ran, self._now()
 
     def run(self, turn: Turn) -> None:
         """Run the current draft, which must be admitted and follow the replica's head, and send the result."""
-        place, replica, draft = self._place, self._replica, self._draft
+        ctx, replica, draft = self._place, self._replica, self._draft
         assert draft is not None
         own, results = replica.ends.own, self._find_results(draft.statement)
         # Run a late draft anyway if so many members have run it that an honest one must have received it in time.
-        if draft.ran_ms is None and (not draft.is_late or len(results) > place.record.liars_max):
+        if draft.ran_ms is None and (not draft.is_late or len(results) > ctx.record.liars_max):
             if own is None or own.draft is not draft.said.slot:
                 replica.begin_draft(draft.said.slot, is_urgent=self._now() - draft.taken_ms >= URGENT_MS)
             else:
                 result = replace(draft.statement, ends=own.ends)
-                ran = DraftRan(SignedDraftResult(result, SeatSignature(place.own, place.key.sign(result))), own.logs)
-                self._results[place.own] = ran, self._now()
+                ran = DraftRan(SignedDraftResult(result, SeatSignature(ctx.own, ctx.key.sign(result))), own.logs)
+                self._results[ctx.own] = ran, self._now()
                 draft.ran_ms = draft.said_ms = self._now()
-                place.send(place.other_seats, ran, turn)
-        if draft.attempt <= DRAFTS_MAX and len(results) < place.record.needed and self._may_wait(draft):
+                ctx.send(ctx.other_seats, ran, turn)
+        if draft.attempt <= DRAFTS_MAX and len(results) < ctx.record.needed and self._may_wait(draft):
             replica.moved_ms = self._now()
 
     def _may_wait(self, draft: _Draft) -> bool:
@@ -212,14 +212,14 @@ class SlotDrafts:
 
     def repeat(self, turn: Turn) -> None:
         """Periodically resend the current draft and this member's result for it."""
-        place, draft = self._place, self._draft
+        ctx, draft = self._place, self._draft
         assert draft is not None
         if self._now() - draft.said_ms < AGAIN_MS:
             return
         draft.said_ms = self._now()
         if draft.ran_ms is not None:
-            place.send(place.other_seats, self._results[place.own][0], turn)
+            ctx.send(ctx.other_seats, self._results[ctx.own][0], turn)
         have = {ran.signed.by.member for ran in self._find_results(draft.statement)}
         # Other members forward a draft once it is proven to be the leader's, so the leader cannot exclude a member.
-        if place.leads or len(have) > place.record.liars_max:
-            place.send([member for member in place.other_seats if member not in have], draft.said, turn)
+        if ctx.leads or len(have) > ctx.record.liars_max:
+            ctx.send([member for member in ctx.other_seats if member not in have], draft.said, turn)

@@ -55,7 +55,7 @@ class InterServiceMessages:
         self._deliveries: dict[Digest, _Delivery] = {}
         self._names: dict[str, tuple[int, asyncio.Future[ServiceRecord | None]]] = {}
         self._collected: dict[Digest, OrderedDict[NamedLetter, dict[NodeId, bytes]]] = {}
-        context.listeners.append(self._committed)
+        context.listeners.append(self._on_commit)
         context.node.read(LetterSent, self._arrived)
         context.node.read(MessageServed, self._answered)
 
@@ -71,7 +71,7 @@ class InterServiceMessages:
             self._collected = {service: one for service, one in self._collected.items() if one}
             await asyncio.sleep(LOOK_S)
 
-    def _committed(self, hosted: HostedService, entry: SlotEntry, turn: Turn) -> None:
+    def _on_commit(self, hosted: HostedService, entry: SlotEntry, turn: Turn) -> None:
         for row in hosted.history.letter_rows(entry):
             self._begin(hosted, row)
 

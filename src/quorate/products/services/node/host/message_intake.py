@@ -34,17 +34,17 @@ CROWDED = sentence(503, "too many messages wait for this service; try again in a
 class MessageIntake:
     """A member's message queue. `is_passed_over` is set if the last slot omitted a message that had waited too long."""
 
-    def __init__(self, place: MemberContext, replica: ServiceReplica) -> None:
+    def __init__(self, ctx: MemberContext, replica: ServiceReplica) -> None:
         self.waiting = WaitingMessages()
         self.is_passed_over = False
         self.waited_ms: dict[Digest, int] = {}  # for the messages of the last slot
-        self._place = place
+        self._place = ctx
         self._replica = replica
-        self._now = place.node.now
+        self._now = ctx.node.now
         self._new: list[WaitingMessage] = []
         self._awaited: dict[Digest, asyncio.Future[MessageOutcome]] = {}
         self._halted: tuple[object, str] = None, ""
-        self._protocol = place.node.members.protocol
+        self._protocol = ctx.node.members.protocol
 
     def why_halted(self) -> str:
         """Return why the service is halted, or "". The result looks a minute ahead, so it is cached for a second."""
@@ -58,9 +58,9 @@ class MessageIntake:
     def is_new(self, key: Digest, message: ServiceMessage) -> bool:
         waiting = self.waiting.get(key)
         is_checked = waiting is not None and waiting.message == message
-        return not self._replica.history.has_message(key) and (is_checked or self._refusal(message) is None)
+        return not self._replica.history.has_message(key) and (is_checked or self._check_sender(message) is None)
 
-    def _refusal(self, message: ServiceMessage) -> WebReply | None:
+    def _check_sender(self, message: ServiceMessage) -> WebReply | None:
         node, record = self._place.node, self._place.record
         if protocol_of(message) > node.members.protocol or not self._is_warranted(message):
             return NOT_WARRANTED
@@ -76,16 +76,16 @@ class MessageIntake:
 
     def _is_warranted(self, message: ServiceMessage) -> bool:
         """Check a message's authorization. For another service's message, refresh that service's cached record."""
-        node, asked = self._place.node, list[Digest]()
+        node, senders = self._place.node, list[Digest]()
         records = node.part(ServiceRecords)
 
         def record_of(service: Digest) -> ServiceRecord | None:
-            asked.append(service)
+            senders.append(service)
             return records.known(service)
 
         is_proved = is_warranted(self._place.record, node.network, message, record_of)
-        if asked:  # forged messages share one rate limit, so they cannot block the refresh for a valid message
-            records.refresh(asked[0], asked[0] if is_proved else self._place.record.service)
+        if senders:  # forged messages share one rate limit, so they cannot block the refresh for a valid message
+            records.refresh(senders[0], senders[0] if is_proved else self._place.record.service)
         return is_proved
 
     def sent(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:
@@ -100,15 +100,15 @@ class MessageIntake:
 
     def take(self, sender: NodeId, key: Digest, message: ServiceMessage) -> WebReply | None:
         """Queue a message, or return the error reply that rejects it."""
-        place, now = self._place, self._now()
+        ctx, now = self._place, self._now()
         if waiting := self.waiting.get(key):
             # On a follower, only the first sender renews a message, or members would keep it alive forever.
-            waiting.sent_ms = now if place.leads or sender == waiting.sender else waiting.sent_ms
+            waiting.sent_ms = now if ctx.leads or sender == waiting.sender else waiting.sent_ms
             return None
         if refusal := self.find_refusal(message):
             return refusal
         waiting = WaitingMessage(message, sender, now, now)
-        if not self.waiting.take(key, waiting, is_member=place.record.seat_of(sender) is not None):
+        if not self.waiting.take(key, waiting, is_member=ctx.record.seat_of(sender) is not None):
             return CROWDED
         self._new.append(waiting)
         return None
@@ -119,7 +119,7 @@ class MessageIntake:
             return sentence(503, reason)
         if not self._place.votes:
             return sentence(503, "this member only reads")
-        return self._refusal(message)
+        return self._check_sender(message)
 
     def outcome(self, key: Digest) -> asyncio.Future[MessageOutcome]:
         """Return a future for the message's agreed outcome. It is cancelled if the message is dropped first."""
@@ -157,7 +157,7 @@ class MessageIntake:
     def drop_refused(self) -> None:
         """Drop visitors' messages that a new protocol or gateway list forbids. Members would reject their slot."""
         for key, waiting in list(self.waiting.items()):
-            if waiting.message.origin == "visitor" and self._refusal(waiting.message):
+            if waiting.message.origin == "visitor" and self._check_sender(waiting.message):
                 self.waiting.remove(key)
 
     def enter(self) -> None:

@@ -119,29 +119,29 @@ class MemberReading:
 
     def _on(self, kind: type[Asked], answer: Callable[[HostedService, NodeId, Asked], Value | None]) -> None:
         def read(message: Message, turn: Turn) -> None:
-            ask = decode(message.body, kind)
-            hosted, said = self._services.get(ask.service), None
+            req = decode(message.body, kind)
+            hosted, response = self._services.get(req.service), None
             # A former member receives no more messages, so its state is stale.
             if hosted and self._node.node_id in hosted.record.members:
-                said = answer(hosted, message.sender, ask)
-            elif isinstance(ask, AskRead | AskSitePieces):
-                said = ReadPassed(ask.nonce, "unable")
-            if said is not None:
-                turn.send(message.sender, said, after_save=False)
+                response = answer(hosted, message.sender, req)
+            elif isinstance(req, AskRead | AskSitePieces):
+                response = ReadPassed(req.nonce, "unable")
+            if response is not None:
+                turn.send(message.sender, response, after_save=False)
 
         self._node.read(kind, read)
 
-    def _events_asked(self, hosted: HostedService, gateway: NodeId, ask: AskEvents) -> Value | None:
-        return self._of(hosted).streams.asked(gateway, ask, hosted.head.count, self._node.now())
+    def _events_asked(self, hosted: HostedService, gateway: NodeId, req: AskEvents) -> Value | None:
+        return self._of(hosted).streams.asked(gateway, req, hosted.head.count, self._node.now())
 
     # Sites
 
-    def _outlook_asked(self, hosted: HostedService, gateway: NodeId, ask: AskOutlook) -> Value:
-        self._of(hosted).watching[gateway] = ask.nonce, self._node.now() + LEASE_MS
-        return self._outlook(hosted, ask.nonce)
+    def _outlook_asked(self, hosted: HostedService, gateway: NodeId, req: AskOutlook) -> Value:
+        self._of(hosted).watching[gateway] = req.nonce, self._node.now() + LEASE_MS
+        return self._outlook(hosted, req.nonce)
 
     def _outlook(self, hosted: HostedService, nonce: bytes) -> OutlookShown:
-        record, site = hosted.record, _site_of(hosted, hosted.head)
+        record, site = hosted.record, _find_site(hosted, hosted.head)
         version = hosted.head.version
         release = hosted.program.release(hosted.head)
         limits = (release.upload_bytes, release.run_ms) if release else (0, 0)
@@ -154,117 +154,117 @@ class MemberReading:
         requested."""
         reads = self._of(hosted)
         now = self._node.now()
-        present = _site_of(hosted, hosted.head)
+        present = _find_site(hosted, hosted.head)
         reads.sites = {
             site: (pieces, None if site == present else until or now + FORMER_SITE_MS)
             for site, (pieces, until) in reads.sites.items()
             if until is None or now < until
         }
 
-    def _pieces_asked(self, hosted: HostedService, gateway: NodeId, ask: AskSitePieces) -> Value:
+    def _pieces_asked(self, hosted: HostedService, gateway: NodeId, req: AskSitePieces) -> Value:
         if hosted.why_halted():
-            return ReadPassed(ask.nonce, "halted")
+            return ReadPassed(req.nonce, "halted")
         self._note_site(hosted)
         sites = self._of(hosted).sites
         chunks = hosted.program.pieces
-        present = _site_of(hosted, hosted.head)
+        present = _find_site(hosted, hosted.head)
         if present is not None and present not in sites:
             sites[present] = frozenset(walk_chunks(chunks, [Branch(present, FOLDER)], chunks.has)), None
         found, size_bytes = list[bytes](), 0
-        for digest in ask.digests:
+        for digest in req.digests:
             piece = chunks.get(digest) if any(digest in pieces for pieces, _ in sites.values()) else None
             if piece is None or (size_bytes := size_bytes + len(piece)) > CALL_BYTES_MAX:
                 break
             found.append(piece)
-        return SitePiecesGiven(ask.nonce, tuple(found)) if found else ReadPassed(ask.nonce, "unknown")
+        return SitePiecesGiven(req.nonce, tuple(found)) if found else ReadPassed(req.nonce, "unknown")
 
     # Reads
 
-    def _read_asked(self, hosted: HostedService, gateway: NodeId, ask: AskRead) -> Value | None:
+    def _read_asked(self, hosted: HostedService, gateway: NodeId, req: AskRead) -> Value | None:
         reads = self._of(hosted)
-        if (gateway, ask.nonce) in reads.under_way:
+        if (gateway, req.nonce) in reads.under_way:
             return None
-        if ask.request.method not in READING_METHODS or ask.request.chunked or not is_visitors_request(ask.request):
-            return ReadPassed(ask.nonce, "unable")
+        if req.request.method not in READING_METHODS or req.request.chunked or not is_visitors_request(req.request):
+            return ReadPassed(req.nonce, "unable")
         if hosted.why_halted():
-            return ReadPassed(ask.nonce, "halted")
+            return ReadPassed(req.nonce, "halted")
         if len(reads.under_way) + reads.by_gateway[gateway] >= READS_MAX:
-            return ReadPassed(ask.nonce, "busy")
-        reads.under_way.add((gateway, ask.nonce))
+            return ReadPassed(req.nonce, "busy")
+        reads.under_way.add((gateway, req.nonce))
         reads.by_gateway[gateway] += 1
-        self._node.spawn_contained(gateway, self._answer(hosted, gateway, ask))
+        self._node.spawn_contained(gateway, self._answer(hosted, gateway, req))
         return None
 
-    async def _answer(self, hosted: HostedService, gateway: NodeId, ask: AskRead) -> None:
+    async def _answer(self, hosted: HostedService, gateway: NodeId, req: AskRead) -> None:
         reads = self._of(hosted)
         began_ms = self._node.now()
         try:
-            found = await self._read_in_turn(hosted, gateway, ask)
-            if isinstance(found, ReadServed) and not ask.again:
-                self._traffic.count_read(hosted, (gateway, ask.nonce), found.reply, began_ms)
-        except QuorateError as fault:
-            reads.note(f"this member could not run a read: {fault}"[:400], 503, b"", self._node.ports.clock.now_ms())
+            found = await self._read_in_turn(hosted, gateway, req)
+            if isinstance(found, ReadServed) and not req.again:
+                self._traffic.count_read(hosted, (gateway, req.nonce), found.reply, began_ms)
+        except QuorateError as error:
+            reads.note(f"this member could not run a read: {error}"[:400], 503, b"", self._node.ports.clock.now_ms())
             found = "unable"
         finally:
-            reads.under_way.remove((gateway, ask.nonce))
+            reads.under_way.remove((gateway, req.nonce))
             reads.by_gateway[gateway] -= 1
-        said = ReadPassed(ask.nonce, found) if isinstance(found, str) else found
-        self._node.send(gateway, said)
+        response = ReadPassed(req.nonce, found) if isinstance(found, str) else found
+        self._node.send(gateway, response)
 
-    async def _read_in_turn(self, hosted: HostedService, gateway: NodeId, ask: AskRead) -> ReadServed | PassReason:
+    async def _read_in_turn(self, hosted: HostedService, gateway: NodeId, req: AskRead) -> ReadServed | PassReason:
         reads, now = self._of(hosted), self._node.now
         # There is no program before message 0. A restarted member also waits until it has caught up.
-        least = ask.again.at.count if ask.again else max(1, ask.least, hosted.replica.target.count)
+        least = req.again.at.count if req.again else max(1, req.least, hosted.replica.target.count)
         until = now() + BEHIND_MS
         while hosted.head.count < least and now() < until:
             await set_within(reads.moved, LOOK_MS)
-        if hosted.head.count < (least if ask.again else max(1, ask.least)):
+        if hosted.head.count < (least if req.again else max(1, req.least)):
             return "behind"
         with suppress(TimeoutError):
             async with asyncio.timeout(QUEUED_MS / 1000) as queued, reads.places:
                 queued.reschedule(None)
-                return await self._read(hosted, gateway, ask)
+                return await self._read(hosted, gateway, req)
         return "busy"
 
-    async def _read(self, hosted: HostedService, gateway: NodeId, ask: AskRead) -> ReadServed | PassReason:
+    async def _read(self, hosted: HostedService, gateway: NodeId, req: AskRead) -> ReadServed | PassReason:
         node = self._node
         reads = self._of(hosted)
         time_ms = self._node.ports.clock.now_ms()
-        head = _head_of(hosted, ask.again, time_ms) if ask.again else hosted.head
+        head = _find_head(hosted, req.again, time_ms) if req.again else hosted.head
         if isinstance(head, str):
             return head
-        if _site_of(hosted, head):
+        if _find_site(hosted, head):
             return "site"
-        moment, hosted.used_ms = ask.again or ReadMoment(compute_milestone(head), time_ms), node.now()
+        moment, hosted.used_ms = req.again or ReadMoment(compute_milestone(head), time_ms), node.now()
         reads.meter.change(1, node.now())
         try:
-            end = await hosted.program.read(head, ask.request, moment.time_ms, ask.nonce)
+            end = await hosted.program.read(head, req.request, moment.time_ms, req.nonce)
         finally:
             reads.meter.change(-1, node.now())
-        if not ask.again:
-            _note_end(reads, ask.request, end, time_ms)
-        if (reply := self._chunk_reply(gateway, ask, end.reply)) is None:
+        if not req.again:
+            _note_end(reads, req.request, end, time_ms)
+        if (reply := self._chunk_reply(gateway, req, end.reply)) is None:
             return "busy"
-        signature = hosted.place.key.sign(build_read_statement(ask, moment, reply))
+        signature = hosted.place.key.sign(build_read_statement(req, moment, reply))
         release = hosted.program.release(head)
-        return ReadServed(ask.nonce, moment, reply, signature, is_native=bool(release and release.is_native))
+        return ReadServed(req.nonce, moment, reply, signature, is_native=bool(release and release.is_native))
 
-    def _chunk_reply(self, gateway: NodeId, ask: AskRead, reply: WebReply) -> WebReply | None:
+    def _chunk_reply(self, gateway: NodeId, req: AskRead, reply: WebReply) -> WebReply | None:
         """Return the reply in the form that is signed and sent, or None if there is no memory for a large body."""
         if len(reply.body) <= READ_REPLY_BYTES_MAX:
             return reply
-        if ask.again:  # a verifying read compares only the root digests
+        if req.again:  # a verifying read compares only the root digests
             return WebReply(reply.status, reply.headers, b"", put_body(HeldPieces(), reply.body))
-        body = self._node.part(BodyTransfer).offer_reply(gateway, ask.nonce, reply.body)
+        body = self._node.part(BodyTransfer).offer_reply(gateway, req.nonce, reply.body)
         return WebReply(reply.status, reply.headers, b"", body) if body else None
 
 
-def _site_of(hosted: HostedService, head: ServiceHead) -> Digest | None:
+def _find_site(hosted: HostedService, head: ServiceHead) -> Digest | None:
     release = hosted.program.release(head)
     return release.files if release and release.kind == "site" else None
 
 
-def _head_of(hosted: HostedService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
+def _find_head(hosted: HostedService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
     """Return the head at which to rerun a read, or the reason for declining.
     `unknown` counts against the member that ran the read first, so a real head that was evicted gives `unable`.
     """
@@ -281,8 +281,8 @@ def _head_of(hosted: HostedService, moment: ReadMoment, now: int) -> ServiceHead
 
 def _note_end(reads: _Reads, request: WebRequest, end: AppEnd, now: Millis) -> None:
     reads.count += 1
-    place = f"{request.method} {request.target.partition('?')[0][:200]}"
+    label = f"{request.method} {request.target.partition('?')[0][:200]}"
     if end.wrote:
-        reads.note(WROTE, end.reply.status, f"last at {place}".encode(), now)
+        reads.note(WROTE, end.reply.status, f"last at {label}".encode(), now)
     if end.reply.status >= 500:
-        reads.note(place, end.reply.status, end.log or end.reply.body, now)
+        reads.note(label, end.reply.status, end.log or end.reply.body, now)

@@ -124,9 +124,9 @@ class ServiceReplica:
         """Cache a slot in case it is agreed later."""
         if digest not in self._backlog:
             self._backlog[digest] = slot
-            self._backlog_bytes += _bytes_of(slot)
+            self._backlog_bytes += _count_bytes(slot)
         while len(self._backlog) > BACKLOG_SLOTS or self._backlog_bytes > BACKLOG_BYTES:
-            self._backlog_bytes -= _bytes_of(self._backlog.popitem(last=False)[1])
+            self._backlog_bytes -= _count_bytes(self._backlog.popitem(last=False)[1])
 
     def learn(self, place: Milestone, agreed: AgreedSlot | None = None) -> None:
         """Record that a position is agreed, and cache its proof."""
@@ -242,8 +242,8 @@ class ServiceReplica:
         return None
 
     def _is_agreed(self, entry: SlotEntry) -> bool:
-        place, proof = compute_milestone(entry.head), self._proofs.get(entry.head.slot)
-        if place == self.target or (proof is not None and proof.result.after == place):
+        position, proof = compute_milestone(entry.head), self._proofs.get(entry.head.slot)
+        if position == self.target or (proof is not None and proof.result.after == position):
             return True
         known = self.history.entry_from(entry.slot.number)
         return known is not None and known.head == entry.head
@@ -343,9 +343,9 @@ class ServiceReplica:
         """Run a background task. `advance` retries it after a failure; a disk error stops the node at its next save."""
         try:
             await work()
-        except Exception as fault:
-            if (name in ("run", "draft") and not isinstance(fault, NotServing)) or not isinstance(fault, QuorateError):
-                self._node.fault_log.note(self.head.service, fault)
+        except Exception as error:
+            if (name in ("run", "draft") and not isinstance(error, NotServing)) or not isinstance(error, QuorateError):
+                self._node.fault_log.note(self.head.service, error)
             await asyncio.sleep(AGAIN_S)
             if name == "run" and self.is_behind:
                 await self._work("snapshot", self._take_snapshot)
@@ -360,7 +360,7 @@ class ServiceReplica:
         await self.program.runner.close()
 
 
-def _bytes_of(slot: MessageSlot) -> int:
+def _count_bytes(slot: MessageSlot) -> int:
     return sum(map(message_bytes, slot.messages))
 
 

@@ -59,34 +59,34 @@ class SlotOrder:
 
     def __init__(
         self,
-        place: MemberContext,
+        ctx: MemberContext,
         replica: ServiceReplica,
         intake: MessageIntake,
         rows: ServiceRows,
         make_progress: Work,
     ) -> None:
-        self._place = place
+        self._place = ctx
         self._replica = replica
         self._intake = intake
         self._rows = rows
         self._make_progress = make_progress
-        self._now, self._civil = place.node.now, place.node.ports.clock.now_ms
+        self._now, self._civil = ctx.node.now, ctx.node.ports.clock.now_ms
         row = rows.load(OWN, _SAVED)
         if row is None and rows.has(OWN, _SAVED):
             raise WorldError(
                 "a stored record of the service is damaged", field="store", fix="run quorate node restore BACKUP"
             )
-        saved = unpack(row, _Saved) if row else _Saved(voting_rules.entered(place.record), None)
-        self.state = saved.state if saved.state.term == place.record.term else voting_rules.entered(place.record)
+        saved = unpack(row, _Saved) if row else _Saved(voting_rules.entered(ctx.record), None)
+        self.state = saved.state if saved.state.term == ctx.record.term else voting_rules.entered(ctx.record)
         self.opened = saved.opened
         self.wrong: dict[NodeId, list[int]] = {}
         self.is_forgetful = False
-        self.drafts = SlotDrafts(place, replica)
+        self.drafts = SlotDrafts(ctx, replica)
         self._durable = self.state.open
         self._offered: tuple[SlotOpened, int] | None = None
         self._late: SignedLead | None = None
-        self._rans: dict[NodeId, SlotRan] = {}
-        self._awake_ms = self._said_ms = self._beat_ms = -SLEEPING_BEAT_MS
+        self._results: dict[NodeId, SlotRan] = {}
+        self._awake_ms = self._sent_ms = self._beat_ms = -SLEEPING_BEAT_MS
         replica.learn(self.state.base, self.state.agreed)
         if self.opened is not None:
             replica.offer(self.opened.signed.lead.slot, self.opened.slot)
@@ -117,11 +117,11 @@ class SlotOrder:
     def enter(self, turn: Turn) -> None:
         self.state = voting_rules.entered(self._place.record)
         self._offered = None
-        self._rans = {}
+        self._results = {}
         self.drafts.enter()
         self._replica.learn(self.state.base)
         self._replica.ran = None  # if the members' results differed, a second run may make them agree
-        self._awake_ms, self._said_ms = self._now(), 0
+        self._awake_ms, self._sent_ms = self._now(), 0
         (self.vow if self.is_forgetful else self._save)(turn)
 
     def vow(self, turn: Turn) -> None:
@@ -145,29 +145,29 @@ class SlotOrder:
                 self._slot_led(sender, opened, turn)
 
     def _slot_led(self, sender: NodeId, opened: SlotOpened, turn: Turn) -> None:
-        self._proven(opened.agreed)
+        self._apply_proof(opened.agreed)
         self._compare(opened.signed)
-        place = opened.signed.lead.before
-        if place == self.state.base and (opened.slot.before, opened.slot.number) == (place.head, place.count):
+        position = opened.signed.lead.before
+        if position == self.state.base and (opened.slot.before, opened.slot.number) == (position.head, position.count):
             self._offered, self._awake_ms = (opened, self._civil()), self._now()
-        elif place.count < self.state.base.count:
+        elif position.count < self.state.base.count:
             self._beat([sender], turn)
 
-    def slot_drafted(self, sender: NodeId, said: SlotDrafted, turn: Turn) -> None:
-        place, slot = self._place, said.slot
-        if said.term != place.record.term or slot.decision is not None or place.leads or not place.votes:
+    def slot_drafted(self, sender: NodeId, drafted: SlotDrafted, turn: Turn) -> None:
+        ctx, slot = self._place, drafted.slot
+        if drafted.term != ctx.record.term or slot.decision is not None or ctx.leads or not ctx.votes:
             return
-        if sender == place.record.leader or self.drafts.is_vouched_for(said):
-            self._proven(said.agreed)
+        if sender == ctx.record.leader or self.drafts.is_vouched_for(drafted):
+            self._apply_proof(drafted.agreed)
             if (slot.before, slot.number) == (self.state.base.head, self.state.base.count):
-                self.drafts.take(said)
+                self.drafts.take(drafted)
             elif slot.number < self.state.base.count:
                 self._beat([sender], turn)
 
     def slot_ran(self, sender: NodeId, ran: SlotRan, turn: Turn) -> None:
         record = self._place.record
         result = ran.result
-        before = self._rans.get(sender)
+        before = self._results.get(sender)
         if ran == before and result.after.count <= self.state.base.count:
             self._beat([sender], turn)  # the sender repeats its result, so it has missed the other signatures
         if (result.service, result.term, result.slot) != (record.service, record.term, ran.signed.lead.slot):
@@ -179,12 +179,12 @@ class SlotOrder:
             self._count(sender, ran)
 
     def seat_beat(self, sender: NodeId, beat: SeatBeat, turn: Turn) -> None:
-        self._proven(beat.agreed)
+        self._apply_proof(beat.agreed)
         theirs, own = (beat.term, beat.agreed.result.after.count if beat.agreed else 0), self.state
         if theirs < (own.term, own.base.count if own.agreed else 0):
             self._beat([sender], turn)
 
-    def _proven(self, agreed: AgreedSlot | None) -> None:
+    def _apply_proof(self, agreed: AgreedSlot | None) -> None:
         if agreed is None:
             return
         known = self._replica.proof(agreed.result.slot)
@@ -199,8 +199,8 @@ class SlotOrder:
                 self.state = voting_rules.compared(self.state, known, signed)
 
     def _count(self, member: NodeId, ran: SlotRan) -> None:
-        self._rans[member] = ran
-        equal = [SeatSignature(who, one.signature) for who, one in self._rans.items() if one.result == ran.result]
+        self._results[member] = ran
+        equal = [SeatSignature(who, one.signature) for who, one in self._results.items() if one.result == ran.result]
         if (proof := self._replica.proof(ran.result.slot)) and proof.result.term == ran.result.term:
             self._judge(member, ran.result, proof.result)
         elif len(equal) >= self._place.record.needed:
@@ -209,7 +209,7 @@ class SlotOrder:
     def _agree(self, agreed: AgreedSlot) -> None:
         self._replica.learn(agreed.result.after, agreed)
         self.state = voting_rules.advanced(self.state, agreed)
-        for member, ran in self._rans.items():
+        for member, ran in self._results.items():
             self._judge(member, ran.result, agreed.result)
 
     def _judge(self, member: NodeId, result: SlotResult, agreed: SlotResult) -> None:
@@ -268,8 +268,8 @@ class SlotOrder:
         if not (self._intake.waiting or is_due) or not self._is_ready() or self._intake.why_halted():
             return None
         has = replica.history.has_message
-        news = self._intake.waiting.next_slot(lambda key, message: not has(key) and replica.can_run(message))
-        messages = (*([tick_after(replica.at.head)] if is_due else []), *news)
+        pending = self._intake.waiting.next_slot(lambda key, message: not has(key) and replica.can_run(message))
+        messages = (*([tick_after(replica.at.head)] if is_due else []), *pending)
         return (
             MessageSlot(replica.head.service, replica.at.count, replica.at.head, time_ms, messages)
             if messages
@@ -331,63 +331,63 @@ class SlotOrder:
 
     def _hold(self, opened: SlotOpened, turn: Turn) -> None:
         self.state, self.opened = voting_rules.held(self.state, opened.signed), opened
-        self._awake_ms = self._said_ms = self._now()
+        self._awake_ms = self._sent_ms = self._now()
         if self._place.votes:
             self._save(turn)
-            turn.after.append(partial(self._is_saved, opened.signed))
+            turn.after.append(partial(self._on_saved, opened.signed))
 
     def _save(self, turn: Turn) -> None:
         self._rows.put(OWN, _SAVED, pack(_Saved(self.state, self.opened)))
         turn.saves_side_rows = True
 
-    def _is_saved(self, signed: SignedLead) -> None:
+    def _on_saved(self, signed: SignedLead) -> None:
         if self.state.open == signed:
             self._durable = signed
             if not self._replica.is_running:
                 self._place.node.put(self._make_progress)
 
     def _sign(self, turn: Turn) -> None:
-        place, replica, signed = self._place, self._replica, self.state.open
+        ctx, replica, signed = self._place, self._replica, self.state.open
         head = replica.ran.head if replica.ran else replica.head
-        if signed is None or signed != self._durable or signed == self._late or not place.votes:
+        if signed is None or signed != self._durable or signed == self._late or not ctx.votes:
             return
         if voting_rules.may_sign(self.state, head.slot) and self._own_result() is None:
             result = SlotResult(head.service, self.state.term, head.slot, compute_milestone(head), head.leaves)
-            ran = SlotRan(signed, result, place.key.sign(result))
-            place.send(place.others, ran, turn)
-            self._said_ms = self._now()
-            self._count(place.own, ran)
+            ran = SlotRan(signed, result, ctx.key.sign(result))
+            ctx.send(ctx.others, ran, turn)
+            self._sent_ms = self._now()
+            self._count(ctx.own, ran)
 
     def _own_result(self) -> SlotRan | None:
         """Return this member's signed result for the open slot, if it has one."""
-        ran = self._rans.get(self._place.own)
+        ran = self._results.get(self._place.own)
         return ran if ran is not None and ran.signed == self.state.open else None
 
     # Retransmission
 
     def tick(self, turn: Turn) -> None:
-        place, now = self._place, self._now()
+        ctx, now = self._place, self._now()
         if now - self._beat_ms >= (
-            BEAT_MS if place.leads and (self.is_awake or self._intake.waiting) else SLEEPING_BEAT_MS
+            BEAT_MS if ctx.leads and (self.is_awake or self._intake.waiting) else SLEEPING_BEAT_MS
         ):
             self._beat_ms = now
-            self._beat(place.others, turn)
+            self._beat(ctx.others, turn)
         if self.draft is not None:
             self.drafts.repeat(turn)
-        if now - self._said_ms < AGAIN_MS or self.opened is None:
+        if now - self._sent_ms < AGAIN_MS or self.opened is None:
             return
-        self._said_ms = now
+        self._sent_ms = now
         slot = self.opened.signed.lead.slot
         if self.state.open is None:
-            if voting_rules.required_slot(self.state, place.record) == slot and not place.leads:
-                turn.send(place.record.leader, self.opened, after_save=False)
+            if voting_rules.required_slot(self.state, ctx.record) == slot and not ctx.leads:
+                turn.send(ctx.record.leader, self.opened, after_save=False)
         elif self._durable == self.state.open:
-            self._repeat_result(place.others, turn)
-            if place.leads or self.state.has_vowed:
-                place.send(self._without_result(slot), self.opened, turn)
+            self._repeat_result(ctx.others, turn)
+            if ctx.leads or self.state.has_vowed:
+                ctx.send(self._without_result(slot), self.opened, turn)
 
     def _without_result(self, slot: Digest) -> list[NodeId]:
-        have = {member for member, ran in self._rans.items() if ran.result.slot == slot}
+        have = {member for member, ran in self._results.items() if ran.result.slot == slot}
         return [member for member in self._place.other_seats if member not in have]
 
     def _repeat_result(self, members: list[NodeId], turn: Turn) -> None:
