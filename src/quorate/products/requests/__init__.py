@@ -1,5 +1,5 @@
-"""Requests: an analyst's script goes to the owner of the data, and only approved results leave.
+"""Requests: an analyst sends a script to the owner of the data, and receives only approved results.
 
-A request is a bundle on mock data. An answer is the same recipe on the real data, signed by the owner's checkers. Both
-are files, so this product needs no node.
+A request is a bundle that was run on mock data. An answer is the same recipe run on the real data, and signed by the
+owner's checkers (the people who review outputs). Both are files, so this product needs no node.
 """

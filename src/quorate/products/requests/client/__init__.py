@@ -1,1 +1,1 @@
-"""Publishes descriptions, and makes, runs and answers requests on this machine."""
+"""Publishes descriptions of private data, and creates, runs and answers requests locally."""

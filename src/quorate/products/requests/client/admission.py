@@ -1,4 +1,4 @@
-"""Decides whether an owner may run a request. None of this runs any code of the request."""
+"""Decides whether a data owner may run an analyst's request, without executing any of the request's code."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _PYTHON = re.compile(r"python-(\d+\.\d+\.\d+)")
 
 
 def read_descriptions(request: OpenedRequest) -> dict[str, Description]:
-    """Return the descriptions that a request is for, by their digests. Raises BadBundle unless it ran on their mock."""
+    """Return the data descriptions that a request targets, by digest. Raise unless it ran on their mock data."""
     names = {sha256: name_description_file(sha256) for sha256 in request.request.descriptions}
     descriptions = {sha256: open_description(request.files[name], name)[0] for sha256, name in names.items()}
     require_equal_tables(list(descriptions.values()))
@@ -52,7 +52,7 @@ def require_equal_tables(descriptions: Sequence[Description]) -> None:
 
 
 def require_only_mocks(recipe: Recipe, description: Description) -> None:
-    """Raise PolicyRefused if another file takes the path of a table, or if the recipe has code that is not shown."""
+    """Raise PolicyRefused if another file replaces a mock table, or if the recipe has code the owner cannot review."""
     inputs = {file.path: file.sha256 for file in recipe.inputs}
     for table in description.tables:
         if inputs.pop(find_job_path(recipe, table.path), None) != table.mock_sha256:
@@ -69,7 +69,7 @@ def require_only_mocks(recipe: Recipe, description: Description) -> None:
         said = f"a request cannot have packages that are built from source, but this one has {some(built)}"
         fix = "take them from conda-forge, if necessary with --nearest-versions, or put their code in the project"
         raise PolicyRefused(said, field="request", fix=fix)
-    # An owner is told that all conda packages come from conda-forge, and is not asked about them.
+    # The owner is not asked to approve conda packages, on the promise that all of them come from conda-forge.
     if isinstance(recipe.runtime, NativeRuntime) and any(one.is_bioconda for one in recipe.runtime.conda):
         fix = "take the packages from conda-forge or from the index"
         raise PolicyRefused("a request cannot have packages of bioconda", field="request", fix=fix)
@@ -79,7 +79,7 @@ def require_only_mocks(recipe: Recipe, description: Description) -> None:
 
 
 def admit_request(request: OpenedRequest, now_ms: int) -> OwnDescription:
-    """Return the user's description that the request is for. Raises a UserError if it may not run here."""
+    """Return the user's own description that the request targets. Raise a UserError if it may not run here."""
     descriptions = read_descriptions(request)
     found = [own for own in list_published() if own.signed.digest in descriptions]
     if not found:

@@ -1,6 +1,6 @@
-"""Reads the zip of an answer: the request's own files, a release or a refusal, the released outputs, and the seal.
+"""Reads the zip of an answer: the request's files, a release or a refusal, the released outputs, and the seal.
 
-The *internal file*, which goes from checker to checker, has a notice in place of the seal.
+The seal is the owner's final signature. The *internal file*, which the checkers pass around, has a notice instead.
 """
 
 from __future__ import annotations

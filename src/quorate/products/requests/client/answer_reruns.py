@@ -1,4 +1,4 @@
-"""Lets a second person with the real files and the opening repeat the run of an answer, and countersign it."""
+"""Lets a second person rerun and countersign an answer, given the real data and the opening (its seed and salts)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from quorate.texts.signed import SignedText
 
 
 class Comparison(NamedTuple):
-    """`differing` names the released files that the rerun did not give. `withheld` counts its other outputs."""
+    """A rerun's result. `differing` names the released files it did not reproduce. `withheld` counts other outputs."""
 
     differing: list[str]
     has_same_outcome: bool

@@ -1,7 +1,8 @@
-"""Releases files of a held run, or refuses files or a whole request.
+"""Releases or refuses the outputs of a held run (a finished run that awaits review), or refuses a whole request.
 
-The order is: opening, signatures of the checkers, entry in the record, answer. Each write is atomic, and all but the
-entry follow from the held run. So a repeated call finishes a killed one, and no answer exists without its entry.
+It writes, in order: the opening (the run's seed and salts), the checkers' signatures, an entry in the owner's record,
+and the answer. Each write is atomic, and all but the entry are derived from the held run. A repeated call therefore
+completes an interrupted one, and no answer exists without its entry.
 """
 
 from __future__ import annotations
@@ -45,8 +46,8 @@ _ONLY_NAMED = "Only the named outputs are refused."
 
 
 class Decision(NamedTuple):
-    """With an `entry` in the record, `path` is the answer, or None for a secure sum. Without one, nothing is released
-    yet, and `path` is the internal file, which `missing` more checkers must sign before the owner can finish."""
+    """The result of a decision. If it has an `entry` in the record, `path` is the answer, or None for a secure sum.
+    Otherwise `path` is the internal file, which `missing` more checkers must sign before anything is released."""
 
     path: Path | None
     missing: int
@@ -95,9 +96,9 @@ def release_files(
 ) -> Decision:
     """Sign the release of outputs, and write the answer if enough checkers have signed, or else the internal file.
 
-    `approved` has the SHA-256 of the bytes that the checker was shown, by name. With `into`, no answer is written.
-    `refused` has the reasons why other outputs stay. An output that was refused earlier must be in `despite_refusal`.
-    Without `out`, the answer gets a free name in the current directory.
+    `approved` maps output names to the SHA-256 that the checker saw, and `refused` maps them to reasons. An output that
+    was refused earlier must be in `despite_refusal`. With `into`, the outputs go to a secure sum, and no answer is
+    written. Without `out`, the answer gets an unused name in the current directory.
     """
     key = load_signing_key()
     contents = _read_approved(held, approved)
@@ -147,10 +148,7 @@ def open_internal(path: Path) -> OpenedAnswer:
 
 
 def countersign(path: Path, decision_sha256: str) -> Decision:
-    """Add the user's signature to an internal file. `decision_sha256` is that of the release that the user was shown.
-
-    A checker who does not agree calls `object_to_files` instead.
-    """
+    """Add the user's signature to an internal file, if it still has the release `decision_sha256` that the user saw."""
     key = load_signing_key()
     draft = _open_as_checker(path, decision_sha256, key)
     _require_no_objection(path, draft)
@@ -161,7 +159,7 @@ def countersign(path: Path, decision_sha256: str) -> Decision:
 
 
 def object_to_files(path: Path, decision_sha256: str, refused: Mapping[str, str]) -> None:
-    """Add a further checker's reasons against files to an internal file, which then cannot be signed or finished."""
+    """Add a checker's objections to an internal file, which then cannot be signed or finished."""
     key = load_signing_key()
     draft = _open_as_checker(path, decision_sha256, key)
     names = list(draft.outputs)
@@ -206,7 +204,7 @@ def finish_release(path: Path, out: Path, *, despite_refusal: Collection[str] = 
 
 
 def is_release_of(decision: forms.SignedDecision, held: HeldRun) -> bool:
-    """Return whether a decision releases files of this very run."""
+    """Return whether a decision releases files of this particular run."""
     release = decision.document
     is_for_request = release.request == held.facts.request_sha256
     return is_for_request and isinstance(release, Release) and release.seed == forms.digest_seed(_build_opening(held))
@@ -226,10 +224,8 @@ def refuse_files(held: HeldRun, refused: Mapping[str, str], out: Path | None) ->
 def write_refusal(
     request: OpenedRequest, description_sha256: str, reason: str | Mapping[str, str], out: Path | None
 ) -> Decision:
-    """Record and write a refusal. It gets nothing of a run, so it cannot show whether or how one has ended.
-
-    `reason` is one text for the whole request, or a text for each refused output.
-    """
+    """Record and write a refusal, which contains nothing from a run and so cannot reveal its outcome. `reason` is one
+    text for the whole request, or a text for each refused output."""
     if isinstance(reason, str):
         require_line(reason, "the reason", "reason")
         refusal = Refusal(request.sha256, description_sha256, reason)
@@ -296,7 +292,7 @@ def _choose_answer_path(draft: OpenedAnswer) -> Path:
 
 
 def _find_same_decision(path: Path, draft: OpenedAnswer) -> OpenedAnswer | None:
-    """Return what an earlier call has written to `path`. Raises InvalidField if something else is there."""
+    """Return the same decision if an earlier call wrote it to `path`. Raise InvalidField if another file is there."""
     require_zip_place(path)
     if not os.path.lexists(path):
         return None

@@ -1,4 +1,4 @@
-"""Explains the flags, and lists what a checker confirms before a release. Both follow ACRO and OpenSAFELY."""
+"""Explains the flags (disclosure risks in outputs), and lists what a checker confirms, as in ACRO and OpenSAFELY."""
 
 from __future__ import annotations
 

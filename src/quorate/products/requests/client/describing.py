@@ -1,7 +1,7 @@
-"""Writes the TOML file that an owner edits. It has the layout, names and types of real files, and none of their values.
+"""Drafts the TOML description that a data owner edits: the layout, names and types of real files, but no values.
 
-The table reader in `tables/` finds dialect, header and decimal mark. Markers of missing values, spellings of booleans
-and formats are only ever chosen from its lists and those in this file.
+The table reader in `tables/` detects the dialect, header and decimal mark. Missing-value markers, spellings of booleans
+and formats are chosen only from its fixed lists and those in this file.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ from quorate.tables.text_numbers import MARK_NAMES, find_decimal_mark, offer_mar
 from quorate.tables.workbook_source import WorkbookSource, convert_sheet
 
 EMPTY_SHARE = 0.05
-"""Stands for any share of missing values, because the real one is a statistic of the data."""
+"""The placeholder for any share of missing values, because the real share would reveal a statistic of the data."""
 _MARKERS = (
     "",
     " ",
@@ -125,9 +125,9 @@ def describe_file(
     schema_mark: str = "",
     warn: Callable[[str], None] = lambda _: None,
 ) -> DraftTable:
-    """Return the layout and the columns of `file`, for the TOML file `out`. Raises BadTable where it would guess.
+    """Return the layout and columns of `file`, for the TOML file `out`. Raise BadTable rather than guess.
 
-    `schema_mark` is the decimal mark if the cells do not decide it. `warn` gets what only the owner may see.
+    `schema_mark` is the decimal mark to use if the cells are ambiguous. `warn` receives messages for the owner only.
     """
     stamped = stamp_file(file)
     is_local = not file.is_absolute() and ".." not in file.parts
@@ -167,7 +167,7 @@ def derive_name(file: Path) -> str:
 
 
 def list_doubts(table: DraftTable) -> Iterator[str]:
-    """Yield what the owner must check, because the file does not decide it."""
+    """Yield warnings about ambiguous columns, which the owner must check."""
     for column in table.columns:
         if column.note == _DAY_FIRST:
             yield f"{table.name}.{column.name}: day and month could be swapped; check its format, and remove its note"
@@ -261,7 +261,7 @@ def _choose_mark(
             doubts.append(doubt.refusal(f"data row {doubt.at + 1} of {name}, column {title}"))
         else:
             marks.add(mark)
-    # Between commas, "1,3" beside 2.5 is rather a list of answers. It becomes text, with a warning.
+    # In a comma-separated file that also has 2.5, "1,3" is probably a list. It becomes text, with a warning.
     if len(marks) > 1 and not has_commas:
         said = "some columns have a decimal point, and others a decimal comma"
         raise UnclearTable(said, field=name, choices=[offer_mark("."), offer_mark(",")])
@@ -276,7 +276,7 @@ def _choose_mark(
 
 
 def _list_other_rows(content: bytes, layout: Layout, name: str, options: ReadingOptions) -> list[str]:
-    """Return remarks on the rows below the header that the table reader does not take for data."""
+    """Return remarks on the rows below the header that the table reader does not treat as data."""
     try:
         source = (CsvSource if layout.format == "csv" else WorkbookSource)(content, name, options)
     except UnclearTable as doubt:
@@ -288,7 +288,7 @@ def _list_other_rows(content: bytes, layout: Layout, name: str, options: Reading
 
 
 def _find_markers(cells: set[str]) -> tuple[str, ...]:
-    """Return the texts that mean a missing value. Among numbers, these include all that the table reader knows."""
+    """Return the texts that mark a missing value. In a numeric column, all of the table reader's markers count."""
     usual = [marker for marker in _MARKERS if marker in cells]
     rest = cells.difference(usual)
     gaps = []
@@ -338,7 +338,7 @@ def _fits(cells: set[str], column: Column, layout: Layout) -> bool:
 
 
 def _require_evident_header(columns: list[Column], cells: list[list[str]], layout: Layout, name: str) -> None:
-    """Refuse a first row that could be a person's, because its cells would be published as names."""
+    """Reject a first row that could be a person's data, because its cells would be published as column names."""
     named = [(column, own) for column, own in zip(columns, cells, strict=True) if column.name not in _MARKERS]
     fits = [_fits({column.name}, column, layout) for column, _ in named if column.type != "text"]
     if not fits or any(fits) or any(column.name in own for column, own in named):

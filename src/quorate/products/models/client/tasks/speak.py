@@ -1,4 +1,4 @@
-"""Cuts a text at sentences, and joins the speech into one WAV."""
+"""Plans text-to-speech: splits a text at sentence ends, and joins the audio into one WAV file."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate_models.arguments import Arguments
 PIECE_CHARACTERS, PIECE_CHARACTERS_MAX = 1500, 4096
 CHARACTERS_MAX = 200_000
 MS_PER_LETTER, MS_PER_SIGN = 150, 1500
-"""Twice what they usually take. A digit or a symbol is spoken as whole words."""
+"""Twice the usual speaking time of a letter, and of a digit or symbol, which is spoken as whole words."""
 USUAL_MS_PER_CHARACTER = 200
 BYTES_PER_MS = 48
 OUTPUT_BYTES_MAX = 56 * MIB

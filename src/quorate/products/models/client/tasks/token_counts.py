@@ -1,7 +1,6 @@
-"""Refuses an input that has too many tokens for its model, before it is paid for.
+"""Rejects an input that has too many tokens for its model, before it is paid for.
 
-A count is made with the model's own tokenizer, or not at all, so an input that fits is never refused. A token covers at
-least one byte, so a short input needs no tokenizer.
+Only the model's own tokenizer is used, so an input that fits is never rejected. Short inputs are not counted.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ if TYPE_CHECKING:
 
 SHORT_TEXT_BYTES = 126
 SHORT_REQUEST_BYTES = 1800
-"""These fit the smallest usual limits, which are 128 tokens for a text to embed and 2,048 for a conversation."""
+"""A token has at least one byte, so these sizes fit the smallest usual limits: 128 to embed, 2,048 tokens for chat."""
 
 
 def require_fit(plan: Plan) -> None:
     """Raise a ValueError with cause and fix if the model would refuse the input for its length."""
-    if plan.model.is_added:  # its template and tokenizer are a third party's programs, so they run only in a jail
+    if plan.model.is_added:  # its template and tokenizer are third-party code, which runs only in a jail
         return
     with contextlib.suppress(ImportError):  # without the extra `models`, only the providers count
         if plan.model.task == "chat":
@@ -53,7 +52,7 @@ def _require_prompt_fit(plan: Plan) -> None:
 
 
 def _find_template(model: CatalogueModel) -> ChatTemplate | None:
-    """Return the model's own code for prompts, or None if one of its files cannot be had."""
+    """Return the model's chat template, or None if one of its files is unavailable."""
     from quorate_models.chat_template import ChatTemplate, save_template
 
     if (tokenizer := _find_tokenizer(model)) is None:

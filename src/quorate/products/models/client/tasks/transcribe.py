@@ -1,4 +1,4 @@
-"""Cuts a recording at pauses, and joins the transcripts on one clock."""
+"""Plans a transcription: splits a recording at pauses, and joins the transcripts on one timeline."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate_models.whisper_languages import language_code
 
 PIECE_S_MIN, PIECE_S, PIECE_S_MAX = 3, 180, 600
 WINDOW_S = 30
-"""Whisper works on a whole window, however little sound is left for it."""
+"""Whisper always processes a whole window of this length, even if less audio is left."""
 
 
 def plan(model: CatalogueModel, given: Saved, words: tuple[str, ...], piece_size: int | None) -> Plan:

@@ -1,5 +1,5 @@
-"""Checks a text and its translation. Of a text in several pieces only the prose is sent, because a provider could not
-tell that its piece starts inside a table or a block of code."""
+"""Plans a translation, and checks the text and the result. If a text is split, only its prose is sent, because a
+provider could not tell that its piece starts inside a table or a code block."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def plan(model: CatalogueModel, given: str, words: tuple[str, ...], piece_size: 
     parts = layout(text)
     warnings = (*_language_warnings(parts, is_named=bool(arguments.text("from"))), *_code_warnings(text))
     batches = _batches(parts, min(piece_size or PIECE_CHARACTERS, PIECE_CHARACTERS_MAX))
-    if len(batches) == 1 and len(text) > PIECE_CHARACTERS_MAX:  # a single job would have to take the code too
+    if len(batches) == 1 and len(text) > PIECE_CHARACTERS_MAX:  # a single job would also receive the code
         batches = [parts[: len(parts) // 2], parts[len(parts) // 2 :]]
     sent = [[part._replace(prefix="\n\n") for part in batch] for batch in batches] if len(batches) > 1 else [parts]
     texts = ["".join(part.prefix + part.text for part in batch) for batch in sent] if len(sent) > 1 else [text]
@@ -98,7 +98,7 @@ def _output_warnings(sent: list[list[Part]], outputs: Sequence[bytes], first: in
 
 
 def _lines(parts: list[Part]) -> list[tuple[str, range]]:
-    """What each line of the output comes from. One without prose has no numbers."""
+    """Return each line that is sent, with its line numbers in the input. The range is empty if it has no prose."""
     numbers, place = {}, 0
     for part in parts:
         place += part.prefix.count("\n")

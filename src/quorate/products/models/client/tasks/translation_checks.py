@@ -1,4 +1,4 @@
-"""Signs that a text is not English, and that its translation has lost something. None of them is a proof."""
+"""Heuristics that detect a text that is not English, and a translation that has lost something."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ENGLISH = re.compile(
     "|about|again|please|thanks?|very|out|up|some|many|much|now|new|get|got|why|does|did|could|because|before|after|today"
 )
 _SHARED = re.compile(r"a|an|is|are|was|be|to|in|on|at|by|for|as|or|we|he|will|no|all|i|my|am|so|\w{3,}(?:ing|ed|ly)")
-"""English, but also found in other languages."""
+"""English words that also occur in other languages."""
 _FOREIGN = re.compile(
     "der|die|das|und|ist|sind|nicht|eine?[nmrs]?|ich|wir|sie|mit|von|zu[mr]?|auf|de[mnrstl]?|im|wird|wie|guten"
     "|les?|las?|et|est|un[ea]?|du|nous|vous|je|il|dans|pas|qu[ei]|sur|avec|sont|aux?|bonjour"
@@ -33,7 +33,7 @@ _CLOCK = re.compile(r"\b[\d:.]{1,5} ?(?:[ap]\.?m\b|o.clock)", re.IGNORECASE)
 
 
 def is_foreign(text: str) -> bool:
-    """Judges by the commonest words and by accents. Words with a capital may be names, so only the first counts."""
+    """Guess from common words and accents whether a text is not English. Capitalized names are ignored."""
     words = [word.lower() for place, word in enumerate(_words(text)) if not place or not word.istitle()]
     english, shared = (sum(bool(known.fullmatch(word)) for word in words) for known in (_ENGLISH, _SHARED))
     foreign = sum(not word.isascii() or bool(_FOREIGN.fullmatch(word)) for word in words)
@@ -44,7 +44,7 @@ def is_foreign(text: str) -> bool:
 
 
 def faults(source: str, translation: str) -> Iterator[str]:
-    """Compares one paragraph with its translation."""
+    """Yield the suspected problems in the translation of one paragraph."""
     before, after = sentences(source), sentences(translation)
     pairs = zip(before, after, strict=True) if len(before) == len(after) else [(source, translation)]
     if any(len(one) >= MEASURED_CHARACTERS_MIN and len(other) < LENGTH_RATIO_MIN * len(one) for one, other in pairs):
@@ -71,12 +71,12 @@ def _words(text: str) -> list[str]:
 
 
 def _numbers(text: str) -> Counter[str]:
-    """Each language parts thousands in its own way."""
+    """Count the numbers in a text, ignoring thousands separators, which differ between languages."""
     return Counter(re.findall(r"\d+", re.sub(r"(?<=\d)[.,]?\s?(?=\d{3}(?!\d))", "", text)))
 
 
 def _phrases(texts: list[str]) -> set[tuple[str, ...]]:
-    """Runs of words that are no names, and single words that only English has."""
+    """Return the word sequences that are not names, and the single words that only English has."""
     found: set[tuple[str, ...]] = set()
     for words in map(_words, texts):
         runs = (tuple(words[at : at + UNCHANGED_WORDS]) for at in range(max(1, len(words) - UNCHANGED_WORDS + 1)))
