@@ -47,8 +47,8 @@ def require_equal_tables(descriptions: Sequence[Description]) -> None:
         for description in descriptions
     }
     if len(forms) > 1:
-        said = "the descriptions differ in the names, paths or columns of their tables"
-        raise PolicyRefused(said, field="description", fix="make one request for each owner")
+        message = "the descriptions differ in the names, paths or columns of their tables"
+        raise PolicyRefused(message, field="description", fix="make one request for each owner")
 
 
 def require_only_mocks(recipe: Recipe, description: Description) -> None:
@@ -56,26 +56,28 @@ def require_only_mocks(recipe: Recipe, description: Description) -> None:
     inputs = {file.path: file.sha256 for file in recipe.inputs}
     for table in description.tables:
         if inputs.pop(find_job_path(recipe, table.path), None) != table.mock_sha256:
-            said = printable(f"the file {table.path} of the request is not the mock that its owner published")
-            raise PolicyRefused(said, field="request", fix="no other file may take the path of a table")
+            message = printable(f"the file {table.path} of the request is not the mock that its owner published")
+            raise PolicyRefused(message, field="request", fix="no other file may take the path of a table")
     if any(path.startswith(SENT_DOWNLOADS) for path in inputs):
         raise PolicyRefused("a request cannot bring downloads along", field="request", fix="send the data as a file")
     own = {path.split("/")[1] for path in inputs if path.startswith(PACKAGES) and path != FACTS_FILE}
     if own := own | {wheel.file_name for wheel in recipe.carried_wheels}:
-        said = printable(f"a request cannot bring packages of its own, but this one has {some(sorted(own))}")
+        message = printable(f"a request cannot bring packages of its own, but this one has {some(sorted(own))}")
         fix = "take them from the index with --packages-from requirements.txt, or put the modules in the project"
-        raise PolicyRefused(said, field="request", fix=fix)
+        raise PolicyRefused(message, field="request", fix=fix)
     if built := [build.package for build in recipe.builds]:
-        said = f"a request cannot have packages that are built from source, but this one has {some(built)}"
+        message = f"a request cannot have packages that are built from source, but this one has {some(built)}"
         fix = "take them from conda-forge, if necessary with --nearest-versions, or put their code in the project"
-        raise PolicyRefused(said, field="request", fix=fix)
+        raise PolicyRefused(message, field="request", fix=fix)
     # The owner is not asked to approve conda packages, on the promise that all of them come from conda-forge.
     if isinstance(recipe.runtime, NativeRuntime) and any(one.is_bioconda for one in recipe.runtime.conda):
         fix = "take the packages from conda-forge or from the index"
         raise PolicyRefused("a request cannot have packages of bioconda", field="request", fix=fix)
     if serialized := sorted(filter(is_serialized, inputs)):
-        said = printable(f"a request cannot have {some(serialized)}, because loading such a file can run unseen code")
-        raise PolicyRefused(said, field="request", fix="send the data as CSV or JSON")
+        message = printable(
+            f"a request cannot have {some(serialized)}, because loading such a file can run unseen code"
+        )
+        raise PolicyRefused(message, field="request", fix="send the data as CSV or JSON")
 
 
 def admit_request(request: OpenedRequest, now_ms: int) -> OwnDescription:
@@ -89,11 +91,11 @@ def admit_request(request: OpenedRequest, now_ms: int) -> OwnDescription:
         raise PolicyRefused("the request is for several of your descriptions", field="request", fix=_NEW_REQUEST)
     description = found[0].description
     if (newest := found[0].find_newest_version()) > description.version:
-        said = f"the request is for version {description.version} of {description.name}, but the newest is {newest}"
-        raise StaleText(said, field="request", fix=_NEW_REQUEST)
+        message = f"the request is for version {description.version} of {description.name}, but the newest is {newest}"
+        raise StaleText(message, field="request", fix=_NEW_REQUEST)
     if now_ms > request.request.expires_ms:
-        said = f"the request expired at {time_text(request.request.expires_ms // 1000 * 1000)}"
-        raise StaleText(said, field="request", fix=_NEW_REQUEST)
+        message = f"the request expired at {time_text(request.request.expires_ms // 1000 * 1000)}"
+        raise StaleText(message, field="request", fix=_NEW_REQUEST)
     return found[0]
 
 
@@ -102,8 +104,8 @@ def stamp_real_tables(own: OwnDescription) -> dict[str, StampedFile]:
     files = {table.path: stamp_file(Path(own.files[table.path])) for table in own.description.tables}
     for table in own.description.tables:
         if digest_salted(own.salts[table.path], files[table.path]) != table.real_sha256:
-            said = f"{own.files[table.path]} has changed since its description was published"
-            raise WrongKey(said, field="table", fix="restore the file, or publish again and ask for a new request")
+            message = f"{own.files[table.path]} has changed since its description was published"
+            raise WrongKey(message, field="table", fix="restore the file, or publish again and ask for a new request")
     return files
 
 

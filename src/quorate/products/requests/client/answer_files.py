@@ -112,8 +112,8 @@ def check_answer(files: Mapping[str, bytes]) -> OpenedAnswer:
     outputs = {file.name: files[name_member(file.name)] for file in decision.files}
     for file in decision.files:
         if sha256_of(files.get(SUM_SALT_FILE, b""), outputs[file.name]) != file.sha256:
-            said = "the file is not the one that the checkers have signed"
-            raise BadBundle(said, field=printable(file.name[-200:]), fix="get a new copy")
+            message = "the file is not the one that the checkers have signed"
+            raise BadBundle(message, field=printable(file.name[-200:]), fix="get a new copy")
     entry = _check_seal(files[SEAL_FILE], decision) if is_sealed else ""
     confirmers = _check_confirmations(files[CONFIRMATIONS_FILE], decision) if CONFIRMATIONS_FILE in files else ()
     objections = _check_objection(files[OBJECTION_FILE], decision) if OBJECTION_FILE in files else {}
@@ -135,8 +135,8 @@ def _check_seal(data: bytes, decision: SignedDecision) -> str:
     if (seal.decision, signers) != (decision.text.digest, (decision.description.owner,)) or decision.into:
         raise BadBundle(f"the owner has not recorded this {decision.kind} as an answer", field=SEAL_FILE)
     if decision.missing:
-        said = f"only {len(decision.checkers)} of the {decision.description.threshold} required checkers have signed"
-        raise BadBundle(said, field=DECISION_FILE)
+        message = f"only {len(decision.checkers)} of the {decision.description.threshold} required checkers have signed"
+        raise BadBundle(message, field=DECISION_FILE)
     return seal.entry
 
 

@@ -45,8 +45,8 @@ async def rerun_answer(answer: OpenedAnswer, places: Mapping[str, Path], opening
         raise InvalidField("a refusal has no run to repeat", field="bundle", fix="check it with quorate verify")
     opening = decode_document(read_bytes(opening_file, "opening", DOCUMENT_BYTES_MAX), AnswerOpening, str(opening_file))
     if forms.digest_seed(opening) != release.seed:
-        said = printable(f"nothing was run, because {opening_file} is the opening of another answer")
-        raise WrongKey(said, field="opening", fix="ask the owner for the opening of this answer")
+        message = printable(f"nothing was run, because {opening_file} is the opening of another answer")
+        raise WrongKey(message, field="opening", fix="ask the owner for the opening of this answer")
     tables = read_descriptions(answer.request)[release.description].tables
     if odd := sorted(places.keys() ^ {table.path for table in tables}):
         fix = "pass " + " ".join(f"--file {quote_word(table.path)}=PATH" for table in tables)
@@ -54,8 +54,8 @@ async def rerun_answer(answer: OpenedAnswer, places: Mapping[str, Path], opening
     files = {path: stamp_file(place) for path, place in places.items()}
     for table in tables:
         if digest_salted(opening.tables.get(table.path, ""), files[table.path]) != table.real_sha256:
-            said = printable(f"nothing was run, because {table.path} is not the owner's file")
-            raise WrongKey(said, field="file", fix="copy it again, without converting its line endings")
+            message = printable(f"nothing was run, because {table.path} is not the owner's file")
+            raise WrongKey(message, field="file", fix="copy it again, without converting its line endings")
     await prepare_request(answer.request, lambda line: None)
     with draft_held_run() as scratch:
         async with run_on_tables(answer.request, files, opening.seed, opening.limits, scratch) as result:

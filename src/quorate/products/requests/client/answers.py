@@ -142,8 +142,8 @@ def open_internal(path: Path) -> OpenedAnswer:
     """Read and verify the internal file that another checker has passed on."""
     draft = open_answer(path)
     if draft.entry or not draft.decision.files:
-        said = printable(f"{path} is not a release that waits for checkers")
-        raise InvalidField(said, field="file", fix="check an answer with quorate verify")
+        message = printable(f"{path} is not a release that waits for checkers")
+        raise InvalidField(message, field="file", fix="check an answer with quorate verify")
     return draft
 
 
@@ -184,8 +184,8 @@ def _open_as_checker(path: Path, decision_sha256: str, key: Ed25519PrivateKey) -
     if draft.decision.text.digest != decision_sha256:
         raise PolicyRefused(f"{path} was replaced after it was shown", field="file", fix="look at it again")
     if did_of_key(key) not in draft.decision.description.checkers:
-        said = f"your key {did_of_key(key)} is not among the checkers of {draft.decision.description.name}"
-        raise WrongKey(said, field="key", fix="pass the file to a checker whom the description lists")
+        message = f"your key {did_of_key(key)} is not among the checkers of {draft.decision.description.name}"
+        raise WrongKey(message, field="key", fix="pass the file to a checker whom the description lists")
     return draft
 
 
@@ -196,8 +196,10 @@ def finish_release(path: Path, out: Path, *, despite_refusal: Collection[str] = 
     if draft.decision.missing:
         return Decision(path, draft.decision.missing, "")
     if draft.decision.into:
-        said = "this release is for a secure sum, so it has no answer"
-        raise InvalidField(said, field="file", fix="put the file back in its place, and repeat the command with --into")
+        message = "this release is for a secure sum, so it has no answer"
+        raise InvalidField(
+            message, field="file", fix="put the file back in its place, and repeat the command with --into"
+        )
     held = next((held for held in list_held() if is_release_of(draft.decision, held)), None)
     decision = _finish(draft, out, load_signing_key(), despite_refusal)
     return decision._replace(opening=held.folder / OPENING_FILE if held else None)
@@ -241,8 +243,8 @@ def write_refusal(
 def require_zip_place(path: Path, field: str = "out") -> None:
     """Raise InvalidField unless a zip can be written to `path`."""
     if path.suffix.lower() != ".zip" or not path.parent.is_dir() or not os.access(path.parent, os.W_OK):
-        said = printable(f"{path} is not the name of a zip file in a writable directory")
-        raise InvalidField(said, field=field, fix="use a name that ends with .zip, in a directory of your own")
+        message = printable(f"{path} is not the name of a zip file in a writable directory")
+        raise InvalidField(message, field=field, fix="use a name that ends with .zip, in a directory of your own")
 
 
 def _read_approved(held: HeldRun, approved: Mapping[str, str]) -> dict[str, bytes]:
@@ -272,9 +274,9 @@ def _build_draft(request: OpenedRequest, text: SignedText, members: Mapping[str,
 def _require_allowed_types(draft: OpenedAnswer) -> None:
     for name, check in draft.check_outputs().items():
         if not check.is_type_allowed:
-            said = printable(f"the type of {name} is not one that the description allows to leave")
+            message = printable(f"the type of {name} is not one that the description allows to leave")
             limit = ", ".join(draft.decision.description.rules.types)
-            raise PolicyRefused(said, field="file", limit=printable(limit), fix="release the other files")
+            raise PolicyRefused(message, field="file", limit=printable(limit), fix="release the other files")
 
 
 def _choose_answer_path(draft: OpenedAnswer) -> Path:

@@ -208,8 +208,8 @@ def _find_layout(content: bytes, name: str, options: ReadingOptions) -> Layout:
             raise BadTable("the file is not an xlsx workbook", field=name, fix=f"save it as xlsx, or {_OWN_MOCK}")
         sheet, sheets, text = convert_sheet(content, name, options.sheet)
         if not sheet or (len(sheets) > 1 and not options.sheet):
-            said = f"the workbook has the sheets {', '.join(map(repr, sheets))[:200]}"
-            raise UnclearTable(said, field=name, choices=[Choice({"sheet": one}, "describe it") for one in sheets])
+            message = f"the workbook has the sheets {', '.join(map(repr, sheets))[:200]}"
+            raise UnclearTable(message, field=name, choices=[Choice({"sheet": one}, "describe it") for one in sheets])
         layout = Layout("excel", sheet=sheet, sheet_number=sheets.index(sheet) + 1)
         grid, _ = split_text(text, name, ReadingOptions(separator="\t", quotes="enclose", header_row=0))
     else:
@@ -263,8 +263,8 @@ def _choose_mark(
             marks.add(mark)
     # In a comma-separated file that also has 2.5, "1,3" is probably a list. It becomes text, with a warning.
     if len(marks) > 1 and not has_commas:
-        said = "some columns have a decimal point, and others a decimal comma"
-        raise UnclearTable(said, field=name, choices=[offer_mark("."), offer_mark(",")])
+        message = "some columns have a decimal point, and others a decimal comma"
+        raise UnclearTable(message, field=name, choices=[offer_mark("."), offer_mark(",")])
     if doubts and not (marks or schema_mark):
         raise doubts[0]
     mark = "." if "." in marks else next(iter(marks), schema_mark if doubts else ".")
@@ -359,8 +359,8 @@ def _describe_parquet(content: bytes, table: DraftTable) -> DraftTable:
             parse_arrow_type(stored)
             kind = next(kind for pattern, kind in _ARROW_KINDS.items() if re.search(pattern, stored))
         except (ValueError, StopIteration):
-            said = f"no mock can be drawn for the type {stored} of the column {field.name}"
-            raise BadTable(said, field=table.file, fix=_OWN_MOCK) from None
+            message = f"no mock can be drawn for the type {stored} of the column {field.name}"
+            raise BadTable(message, field=table.file, fix=_OWN_MOCK) from None
         empty = 1.0 if stored == "null" else EMPTY_SHARE if "" in own else 0.0
         columns.append(Column(field.name, kind, empty=empty, stored=stored, pandas=dtypes.get(field.name, "")))
     names = (one.get("name") if isinstance(one, dict) else one for one in entry.get("index_columns", ()))

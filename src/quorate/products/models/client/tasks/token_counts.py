@@ -44,10 +44,10 @@ def _require_prompt_fit(plan: Plan) -> None:
         return
     request = read_request(data, plan.arguments, {})
     count = len(template.encode(request.messages, request.start)) + len(request.written)
-    most = read_settings(plan.model, "config.json").get("max_position_embeddings")
-    if most and count >= most:
+    limit = read_settings(plan.model, "config.json").get("max_position_embeddings")
+    if limit and count >= limit:
         raise ValueError(
-            f"the prompt has {count:,} tokens, and the context holds {most:,} with the answer; fix: shorten it"
+            f"the prompt has {count:,} tokens, and the context holds {limit:,} with the answer; fix: shorten it"
         )
 
 
@@ -82,13 +82,13 @@ def _require_texts_fit(plan: Plan) -> None:
         if not long_texts:
             continue
         tokenizer = _find_tokenizer(plan.model)
-        most = tokenizer and read_settings(plan.model, "sentence_bert_config.json").get("max_seq_length")
-        if not most:
+        limit = tokenizer and read_settings(plan.model, "sentence_bert_config.json").get("max_seq_length")
+        if not limit:
             return
         for place, text in long_texts.items():
-            if (count := len(tokenizer.encode(text, padding=None, truncation=None).ids)) > most:
+            if (count := len(tokenizer.encode(text, padding=None, truncation=None).ids)) > limit:
                 raise ValueError(
-                    f"{unit} {piece.texts_before + place} has {count:,} tokens, and the model reads {most}; "
+                    f"{unit} {piece.texts_before + place} has {count:,} tokens, and the model reads {limit}; "
                     "fix: split it, or give truncate=yes to embed only its start"
                 )
 

@@ -92,9 +92,9 @@ def _output_warnings(sent: list[list[Part]], outputs: Sequence[bytes], first: in
         if len(sources) != len(translations):
             return ["the paragraphs of the translation do not match those of the input, so the two were not compared"]
         for (source, lines), translation in zip(sources, translations, strict=True):
-            for fault in faults(source, translation) if lines else ():
-                places[fault].append(lines)
-    return [warning(lines, fault) for fault, lines in places.items()]
+            for problem in faults(source, translation) if lines else ():
+                places[problem].append(lines)
+    return [warning(lines, problem) for problem, lines in places.items()]
 
 
 def _lines(parts: list[Part]) -> list[tuple[str, range]]:

@@ -59,11 +59,11 @@ def faults(source: str, translation: str) -> Iterator[str]:
         yield "U+FFFD stands for a character that the model cannot write"
 
 
-def warning(places: Sequence[range], said: str) -> str:
+def warning(places: Sequence[range], message: str) -> str:
     names = list(dict.fromkeys(f"{lines[0]}-{lines[-1]}" if len(lines) > 1 else str(lines[0]) for lines in places))
     more = f" and {len(names) - PLACES_SHOWN:,} more" if len(names) > PLACES_SHOWN else ""
     shown = ", ".join(names[:PLACES_SHOWN])
-    return f"{'line' if shown.isdigit() else 'lines'} {shown}{more} of the input: {said}"
+    return f"{'line' if shown.isdigit() else 'lines'} {shown}{more} of the input: {message}"
 
 
 def _words(text: str) -> list[str]:
