@@ -1,4 +1,4 @@
-"""Applies the output checks to a held run. A script can write gigabytes, so only a bounded amount is read."""
+"""Checks the outputs of a run that awaits review. A script can write gigabytes, so only a bounded amount is read."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.products.requests.client.real_tables import read_real_tables
 from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME
 
 READ_BYTES_MAX = 64_000_000
-"""The number of bytes that are read of all outputs together."""
+"""The maximum number of bytes to read, across all outputs."""
 
 
 def list_readable(held: HeldRun) -> set[str]:

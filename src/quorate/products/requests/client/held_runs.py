@@ -1,4 +1,4 @@
-"""Keeps the runs on real data in private directories, until checkers decide what may leave.
+"""Stores held runs: runs on real data that stay in private directories until checkers decide what to release.
 
 A run is written into a draft directory, which one rename turns into a held run. So a held run is always complete.
 """
@@ -49,18 +49,14 @@ _DRAFT_PREFIX = ".draft-"
 
 
 class HeldOutput(Document, frozen=True):
-    """An output of a held run."""
-
     name: str
     sha256: Sha256
     size_bytes: Amount
 
 
 class HeldFacts(Document, frozen=True):
-    """The private record of a run on real data. `seed` is the secret seed, in hexadecimal, and `salt` hides it.
-
-    `failure` says why the run has failed, and is empty if it succeeded. `outputs` includes `stdout` and `log`.
-    """
+    """The private record of a run on real data. `seed` is the secret seed in hex, and `salt` salts its digest.
+    `failure` is the reason why the run failed, or empty if it succeeded. `outputs` includes `stdout` and `log`."""
 
     format: Literal["quorate held run 1"]
     request_sha256: Sha256
@@ -88,7 +84,7 @@ class HeldRun:
 
     @property
     def outputs(self) -> dict[str, HeldOutput]:
-        """All outputs by name, also those that the request does not ask for."""
+        """All outputs by name, including those that the request does not ask for."""
         return {output.name: output for output in self.facts.outputs}
 
     @cached_property
@@ -150,7 +146,7 @@ def _locate_output(folder: Path, name: str) -> Path:
 
 @contextlib.contextmanager
 def draft_held_run() -> Iterator[Path]:
-    """Yield a private directory for a new run, and remove what killed runs have left. Runs take turns."""
+    """Yield a private directory for a new run, under a lock, after removing the drafts of killed runs."""
     parent = find_held_folder()
     draft = parent / f"{_DRAFT_PREFIX}{os.urandom(8).hex()}"
     with lock_folder(parent), contextlib.ExitStack() as stack:
@@ -200,14 +196,14 @@ def _write_output(place: Path, content: FileContent) -> None:
 
 
 def find_previous_run(request: OpenedRequest, before: HeldRun | None = None) -> HeldRun | None:
-    """Return the newest run of another request of the same analyst. `before` limits that to earlier runs."""
+    """Return the newest run of another request by the same analyst. With `before`, consider only earlier runs."""
     runs = [run for run in list_held() if before is None or run.facts.ran_ms <= before.facts.ran_ms]
     own = (run for run in reversed(runs) if run.facts.analyst == request.analyst)
     return next((run for run in own if run.facts.request_sha256 != request.sha256), None)
 
 
 def diff_requests(old: OpenedRequest, new: OpenedRequest) -> list[str]:
-    """Return the lines of a unified diff of all that can change a run. The caller must escape them for display."""
+    """Return a unified diff of everything that can affect a run. The caller must escape the lines for display."""
     before, after = _list_texts(old), _list_texts(new)
     lines: list[str] = []
     for name in sorted(before.keys() | after.keys()):

@@ -1,4 +1,4 @@
-"""Writes a mock in the format and dialect of its real file, so that one call reads both and finds the same types."""
+"""Writes a mock table in the format and dialect of its real file, so that the same code reads both the same way."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _ATTEMPTS = 200
 
 
 def write_mock(table: DraftTable, tables: Sequence[DraftTable]) -> bytes:
-    """Return the content of a table's mock. Raises BadText if the description cannot be met."""
+    """Return the content of a table's mock. Raise BadText if the description cannot be satisfied."""
     columns = draw_columns(table, tables)
     write = {"csv": _write_csv, "excel": _write_workbook, "parquet": _write_parquet}[table.layout.format]
     try:
@@ -118,7 +118,7 @@ def _write_parquet(table: DraftTable, columns: list[list[Any]]) -> bytes:
     arrays = [_build_array(column, values) for column, values in zip(table.columns, columns, strict=True)]
     mock = pa.table(arrays, [column.name for column in table.columns])
     if table.layout.index or any(column.pandas for column in table.columns):
-        # The real file's entry is not copied, because it has the number of rows.
+        # The real file's pandas metadata is not copied, because it contains the number of rows.
         entries = [
             {"name": one.name, "field_name": one.name, "pandas_type": "object", "numpy_type": one.pandas or "object"}
             | {"metadata": None}
@@ -152,11 +152,11 @@ def _build_array(column: Column, drawn: list[Any]) -> Any:
     return pa.array(values, kind)
 
 
-# Invents the rows of mock tables. Nothing here sees a real file, so a mock tells no more than its description.
+# The code below generates mock rows. It never reads a real file, so a mock reveals only what its description does.
 
 
 class Gap(NamedTuple):
-    """A missing value, with the text that stands for it."""
+    """A missing value, with the text that represents it."""
 
     marker: str
 
@@ -167,7 +167,7 @@ def draw_columns(table: DraftTable, tables: Sequence[DraftTable]) -> list[list[A
     keyed = [cells for column, cells in zip(table.columns, columns, strict=True) if column.name in table.primary_key]
     random = Random(table.name)
     seen: set[tuple[Any, ...]] = set()
-    # Only repeated rows change, and they take values of their own columns, so categories and keys stay intact.
+    # Redraw only duplicate primary keys, from the same columns' values, so categories and foreign keys stay valid.
     for at, row in enumerate(list(zip(*keyed, strict=True))):
         others = (tuple(map(random.choice, keyed)) for _ in range(_ATTEMPTS))
         fresh = next((other for other in others if other not in seen), None) if row in seen else row
@@ -238,7 +238,7 @@ def _list_values(column: Column, rows: int) -> tuple[int, Callable[[int], Any]]:
         step = timedelta(seconds=1) if has_time else timedelta(days=1)
         return (last - first) // step + 1, lambda at: (first + at * step).replace(tzinfo=UTC)
     places = 0 if column.type == "integer" else 2 if column.places is None else column.places
-    top = 10_000 if column.group_sign else 100  # a script must meet the groups in the mock too
+    top = 10_000 if column.group_sign else 100  # large enough to need a thousands separator
     ends = [Decimal(str(end)).scaleb(places) for end in column.range or ((1, rows) if is_distinct else (0, top))]
     low, high = math.ceil(ends[0]), math.floor(ends[1])
     return min(high - low + 1, 2**62), lambda at: low + at if column.type == "integer" else (low + at) / 10**places

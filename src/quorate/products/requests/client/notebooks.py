@@ -1,4 +1,4 @@
-"""Splits an executed notebook into what can be shown and checked, and names all else that the file contains."""
+"""Splits an executed notebook into the parts that can be shown and checked, and reports any other content."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Part(NamedTuple):
 
 
 class Notebook(NamedTuple):
-    """`text` joins all texts. `findings` are sentences that quote nothing of the file."""
+    """A split notebook. `text` joins all its texts. `findings` are warnings, which never quote the file."""
 
     text: bytes
     parts: tuple[Part, ...]

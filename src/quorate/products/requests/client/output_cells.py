@@ -13,9 +13,9 @@ SHARE = r"\( *+[<>]?[\d.,]++ *+%? *+\)"
 NUMBER = re.compile(r"[-+]?(\d[\d,]*+\.?\d*+|\.\d++)(e[-+]?\d++)?", re.I)
 _MASK = r"[\[(</*]*+(?i:redact|suppress|mask|hidden|withh[eo]ld)\w*+[\])>/*]*+|(?:<=?|≤) ?\d\d?(?![\d.])|\[[cx]\]"
 MASK = re.compile(rf"(?:{_MASK}|\*++|[xX]++|\[[A-Za-z ]++\])(?: *+\(.*\))?")
-"""A cell whose number the analyst has hidden."""
+"""Matches a cell whose number the analyst has masked."""
 GAP = re.compile(r"(?:<?na>?|nan|n/a|null|[-–—.]*+)(?: *+\(.*\))?", re.I)
-"""A cell without a number, which may or may not hide one."""
+"""Matches an empty or missing value, which may or may not hide a number."""
 _QUARTILES = ["25%", "50%", "75%"]
 _NUMERIC_HEADING = re.compile(r"(?:\d*[05]|1|99|2\.5|97\.5) ?%|(?:19|20)\d\d")
 # A printed cell is a number with its percentage, or words with single spaces between them.
@@ -28,7 +28,7 @@ _PRINTED_RULES = re.compile(r"^ *+\[\d++,?\]|[|│\[\]{}]|,(?= )")
 
 
 class Cell(NamedTuple):
-    """A cell with its place. The cells of one column have the same `key`, and `label` is the text to their left."""
+    """A cell and its position. The cells of one column have the same `key`, and `label` is the text to their left."""
 
     row: int
     column: int
@@ -43,7 +43,7 @@ Lines = list[list[Cell]]
 
 
 def split_grid(rows: Iterable[tuple[int, Sequence[str]]]) -> Iterator[Lines]:
-    """Yield the tables whose numbered rows are already split into texts. Headings after a gap begin a new table."""
+    """Yield the tables in numbered rows of cell texts. A row of headings after a blank row starts a new table."""
     block: Lines = []
     for row, texts in rows:
         # Stata's esttab writes each cell as ="text".
@@ -113,7 +113,7 @@ def _label_cells(lines: Lines) -> Lines:
     numeric = {cell.key for cell in _list_numbers(last or [])}
     for line in lines:
         texts = {cell.text for cell in line[1:] if cell.key in numeric and not GAP.fullmatch(cell.text)}
-        # R also numbers a second row of headings.
+        # R also puts a row number in front of a second row of headings.
         is_numbered = len(texts) > 2 and line[0].text == "1" and not _list_numbers(line[1:])
         if not in_body and not is_numbered and (numbers := _list_numbers(line)):
             are_headings = not headings and all(_NUMERIC_HEADING.fullmatch(cell.text) for cell in numbers)
@@ -121,7 +121,7 @@ def _label_cells(lines: Lines) -> Lines:
         elif not in_body:
             in_body = any(MASK.fullmatch(cell.text) for cell in line[1:] if cell.key in headings or cell is line[-1])
             in_body = in_body and (bool(headings) or line[-1].text.startswith(("*", "[")))
-            # Below complete headings, a labelled row with one text in the place of its numbers is a masked row.
+            # Below complete headings, a labelled row with one text instead of numbers is a masked row.
             if len(texts) == 1 and line[0].text and all(cell.key in headings for cell in line):
                 in_body |= not re.search(r"(?i)%|^\(?(n|no\.|count|mean|median|min|max)\)?$", texts.pop())
             # A table of dates or ranges has no plain number at all.
@@ -139,12 +139,12 @@ def _label_cells(lines: Lines) -> Lines:
 
 
 def is_hidden(text: str) -> bool:
-    """Return whether a text stands in the place of a number."""
+    """Return whether a text is a mask or a missing value, in place of a number."""
     return bool(GAP.fullmatch(text) or MASK.fullmatch(text))
 
 
 def _list_numbers(line: Sequence[Cell]) -> list[Cell]:
-    """Return the numbers of a row. A row in which all numbers are the names of quartiles has none."""
+    """Return the numeric cells of a row, or none if they are just quartile headings such as 25%."""
     numbers = [cell for cell in line if is_numeric(cell.text)]
     return [] if [cell.text for cell in numbers if cell.text not in ("0%", "100%")] == _QUARTILES else numbers
 

@@ -1,4 +1,4 @@
-"""Checks an output before its release. The checks only advise: a script can hide rows where no check looks."""
+"""Checks an output before its release. The checks are only advisory, because a script can hide data from them."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ PARSED_BYTES_MAX = 4_000_000
 PARSED_CELLS_MAX = 250_000
 COMPARED_CELLS_MAX = 100_000
 STEPS_MAX = 8_000_000
-"""The work of comparing all outputs of one request. Each output may use half of what is left."""
+"""The work limit for comparing all outputs of one request. Each output may use half of the remaining steps."""
 FLAGS_MAX = 1000
 """The number of flags that are kept for each rule."""
 _TOO_LARGE = "small groups, masked counts and extremes, because there is too much to compare"
@@ -72,7 +72,7 @@ _NUMBER_PARTS = re.compile(r"[\d.]++(?:e[-+]?\d++)?|(?:inf|nan?|to)\b|(?<!\d)\+|
 # A spreadsheet may split a row at another separator than the one that was guessed here.
 _INNER_FORMULA = re.compile(r'[,;\t\r\n][ "]*+(?:=|[-+@][^,;\t\r\n]*?(?:[a-z]\(|\|))', re.I)
 
-# Years, confidence levels, bounds of p-values and the numbers of tables describe nobody.
+# Years, confidence levels, bounds of p-values and table numbers reveal nothing about a person.
 _HARMLESS = re.compile(r"\b(in|from|to|since|year) (19|20)\d\d(?![\d/-])|\b9\d% CI|< ?0?\.0\d++|^table \d++:", re.I)
 
 
@@ -86,7 +86,7 @@ class Flag(msgspec.Struct, frozen=True):
 
 
 class OutputCheck(msgspec.Struct, frozen=True):
-    """The findings about one output. `rows` is untrusted text, and `not_checked` says what no check has read."""
+    """The findings about one output. `rows` is untrusted text, and `not_checked` describes what the checks skipped."""
 
     kind: Kind
     rows: tuple[tuple[str, ...], ...] = ()
@@ -116,7 +116,7 @@ _Checked = tuple[OutputCheck, list[OutputTable]]
 
 
 class _Parsed(NamedTuple):
-    """`length` is the number of rows that the limit applies to."""
+    """A parsed output. `length` is the row count that is compared with the limit `rows_max`."""
 
     kind: Kind
     rows: list[tuple[str, ...]]
@@ -133,9 +133,9 @@ def check_outputs(
 ) -> dict[str, OutputCheck]:
     """Check outputs against the owner's rules, one another and the real tables, in bounded time and memory.
 
-    `identifying_values` is None if there are such values, but they are not at hand. The result then says so.
-    `code` has the request's code files, with which a notebook is compared. `real` is None if the real tables are not
-    at hand. The result tells something about them, so it must never reach the analyst.
+    `identifying_values` is None if such values exist but are unavailable, which the result then reports. `code` has the
+    request's code files, with which a notebook is compared. `real` is None if the real tables are unavailable. The
+    result reveals information about them, so it must never reach the analyst.
     """
     checks = {}
     compared: dict[str, list[OutputTable]] = {}
@@ -178,7 +178,7 @@ def check_output(
 
 
 def _add_leak(check: OutputCheck, values: ValueIndex, content: bytes) -> OutputCheck:
-    """Search the output as a bundle's outputs are searched, unless its identifying values are flagged already."""
+    """Flag an output that repeats values of a real table, unless it already has a flag for identifying values."""
     if any(flag.rule == "identifying" for flag in check.flags):
         return check
     if leak := values.search(io.BytesIO(content)).leak:
@@ -276,7 +276,7 @@ def _name_type(suffix: str) -> str:
 
 
 def _detect_type(content: bytes) -> Kind:
-    """Return the type of the content. An image must also end as one, so that no second file is simply appended."""
+    """Detect the content's type. An image must end with its format's trailer, so that appended data is noticed."""
     if content.startswith(b"\x89PNG\r\n\x1a\n"):
         return "png" if content.find(b"IEND\xaeB`\x82") == len(content) - 8 else "other"
     if content.startswith(b"\xff\xd8\xff"):
@@ -375,7 +375,7 @@ def _walk_json(value: object, path: str, key: str, length: int) -> Iterator[tupl
         raise ValueError("the path is too long")
     if not value or not isinstance(value, tuple | list):
         text = value if isinstance(value, str) else "{}" if value == () else json.dumps(value)
-        # JSON can spell half a character, which no page or terminal could encode.
+        # JSON can contain a lone surrogate, which no page or terminal could encode.
         yield path.encode(errors="replace").decode(), key, text.encode(errors="replace").decode(), length
         return
     for name, inner in value if isinstance(value, tuple) else enumerate(value):
@@ -391,7 +391,7 @@ def _is_formula(cell: str) -> bool:
 
 
 def _split_words(text: str) -> list[str]:
-    """Return the words of a text without case and punctuation. pandas writes the integer 7 as 7.0 beside gaps."""
+    """Return a text's words without case, punctuation or ".0", which pandas adds to integers in columns with NaN."""
     return [word.removesuffix(".0") for word in _WORD.findall(text.casefold())]
 
 
@@ -415,7 +415,7 @@ def _has_phrase(text: str, phrases: frozenset[str]) -> bool:
 def check_texts(
     tables: Sequence[OutputTable], real: Sequence[RealTable], few: int, budget: Budget
 ) -> Iterator[Finding]:
-    """Yield the texts and masks that describe a few people, and the texts with numbers that no check has read."""
+    """Yield findings for texts and masks that describe few people, and for texts whose numbers were not checked."""
     dates = [text for source in real for text, rows in source.end_dates.items() if rows <= few]
     for table in tables:
         yield from _check_table(table, dates, real, few, budget)
@@ -463,7 +463,7 @@ def _is_total(name: str) -> bool:
 
 
 def _count_rows(table: OutputTable, labels: Sequence[str], real: Sequence[RealTable], budget: Budget) -> float:
-    """Return the size of the smallest real group that the labels certainly name, or infinity if they name none."""
+    """Return the size of the smallest real group that the labels unambiguously name, or infinity if there is none."""
     names = sorted(set(map(normalize_label, labels)))
     sizes = (
         source.summarize(group, budget)[0]
@@ -482,7 +482,7 @@ def _find_in_margin(
     few: int,
     budget: Budget,
 ) -> Iterator[Finding]:
-    """Yield the hidden cells of a row or column whose margin is a sum or mean that may still include them."""
+    """Yield findings for masked cells that the total of their row or column (its margin) may reveal."""
     if any(is_numeric(cell.text) and (cell not in table.counts or is_measure(table, cell, real)) for cell in margins):
         hidden = {cell: (*labels, cell.heading) for cell, labels in series if is_hidden(cell.text)}
         sizes = {cell: _count_rows(table, labels, real, budget) for cell, labels in hidden.items()}

@@ -1,4 +1,4 @@
-"""Finds the lowest and highest values of individuals by their form: a pair in a note, a cell, two columns or rows."""
+"""Detects minima and maxima, which reveal individuals' values, as pairs in a note, a cell, two columns or two rows."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _END = re.compile(
 _PAIR = re.compile(
     r"(from |\W{0,2})\d[\d.,]{0,20} ?[a-z%]{0,6} ?([-–—~;…→|]++|\.\.+|to|through|and|,(?!\d{3})) ?\W?\d[\d.,]*+\D*+"
 )
-# These numbers are dates, thresholds, references, methods and the statistics of many people.
+# Matches numbers that are not extremes: dates, thresholds, references, methods and statistics of many people.
 _EXPLAINED = re.compile(
     r"(\d\d? [JFMASOND][a-z]++ |\d\d?, |\d\d?/\d\d?/)?\b(19|20)\d\d\b[\d/-]*+|\b95 ?%"
     r"|[\d,]{0,20}+ ?\([\d.]++%\)|\d[\d.]{0,20}+ ?(th\b|=|-[a-z])"
@@ -66,16 +66,16 @@ def _name_line(line: Sequence[Cell]) -> str:
 
 
 def _find_in_notes(lines: Lines) -> Iterator[Cell]:
-    """Yield the sentences that have an extreme, or two unexplained numbers that lie far apart."""
+    """Yield the sentences that state an extreme, or that have two unexplained numbers more than 10% apart."""
     for line in lines:
         if len(line) <= 3 and not any(is_numeric(cell.text) for cell in line[1:]):
             text = _EXPLAINED.sub(" ", STATED.sub(" ", _name_line(line)))
             values = _read_values(text)
             words = max(len(re.findall(r"\b[^\W\d]{2,}", cell.text[:CELL_CHARS_MAX])) for cell in line)
-            # A short text within a table heads a section, such as an age band.
+            # A short text inside a table is a section heading, such as an age band.
             is_footer = line is lines[-1] and len(lines) > 1 and sum(not is_numeric(cell.text) for cell in line) == 1
             is_pair = len(set(values)) > 1 and 1.1 * min(values) < max(values) and not set(values) <= set(range(6))
-            # Printed prose has many unrelated numbers, so there they must be joined or stand in a marked note.
+            # Printed prose has many unrelated numbers, so a pair counts there only as a range or in a marked note.
             is_pair &= bool(line[0].key or re.search(r"(?i)^(note|[*†#(])|\d( \w++){0,2} ?(to|through|[-–]) ?\d", text))
             if values and words > (0 if is_footer else 3) and (is_pair or names_extreme(text)):
                 yield line[-1]
@@ -90,7 +90,7 @@ def _read_pair(text: str) -> list[float]:
 
 
 def _overlap(pairs: Iterable[list[float]]) -> bool:
-    """Return whether intervals overlap, which bands do not."""
+    """Return whether most intervals overlap. Bands, such as age groups, do not."""
     spans = sorted(set(map(tuple, pairs)))
     return sum(later[0] < earlier[1] for earlier, later in pairwise(spans)) >= 0.8 * (len(spans) - 1)
 
@@ -107,7 +107,7 @@ def _is_certain(name: str) -> bool:
 
 
 def _find_in_columns(lines: Lines, budget: Budget) -> Iterator[Cell]:
-    """Yield the columns of pairs, and pairs of columns, that have no estimate in the middle of their intervals."""
+    """Yield the cells of ranges in one column or two, unless a central estimate suggests a confidence interval."""
     columns: dict[int | str, dict[Cell, list[float]]] = {}
     centred = set()
     for line, before, cell in ((cells, *pair) for cells in lines for pair in pairwise(cells)):
@@ -127,7 +127,7 @@ def _find_in_columns(lines: Lines, budget: Budget) -> Iterator[Cell]:
 
 
 def _find_in_rows(lines: Lines) -> Iterator[Cell]:
-    """Yield a row with pairs in the place of numbers, and two adjacent rows that are named as opposite ends."""
+    """Yield the cells of a row that has ranges instead of numbers, and of adjacent rows named as opposite ends."""
     paired = Counter(cell.key for line in lines for cell in line if _read_pair(cell.text))
     numeric = Counter(cell.key for line in lines for cell in line if is_numeric(cell.text) or "(" in cell.text[1:])
     for upper, lower in pairwise(lines):
@@ -140,7 +140,7 @@ def _find_in_rows(lines: Lines) -> Iterator[Cell]:
             yield from pairs
         elif _are_opposites(first, second):
             lows, highs = ([cell for cell in line[1:] if NUMBER.fullmatch(cell.text)] for line in (upper, lower))
-            # Rows such as "Low income" and "High income" are groups, unless they are appended and always ascend.
+            # Rows such as "Low income" and "High income" are groups, unless they come last and every pair ascends.
             ascends = all(_read_pair(f"{low.text} to {high.text}") for low, high in zip(lows, highs, strict=False))
             if (_is_certain(second) and not re.match("(?i)lowest|highest", second)) or (lower is lines[-1] and ascends):
                 yield from lows + highs
