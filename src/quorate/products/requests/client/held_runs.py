@@ -110,8 +110,8 @@ class HeldRun:
             content = b"".join(stamped.read_blocks())
             if sha256_of(content) == output.sha256:
                 return content
-        said = printable(f"the held file {name} was edited, removed or replaced by a link after the run")
-        raise PolicyRefused(said, field="file", fix="restore it, or run the request anew with --again")
+        message = printable(f"the held file {name} was edited, removed or replaced by a link after the run")
+        raise PolicyRefused(message, field="file", fix="restore it, or run the request anew with --again")
 
 
 def find_held_folder() -> Path:
@@ -130,8 +130,8 @@ def open_held(id_prefix: str) -> HeldRun:
     folders = (path.parent for path in find_held_folder().glob(f"[!.]*/{RUN_FILE}"))
     found = [folder for folder in folders if id_prefix and folder.name.startswith(id_prefix)]
     if len(found) != 1:
-        said = f"{'more than one' if found else 'no'} held run has an id that begins with {id_prefix[:80]!a}"
-        raise InvalidField(said, field="id", fix="quorate request list shows the ids")
+        message = f"{'more than one' if found else 'no'} held run has an id that begins with {id_prefix[:80]!a}"
+        raise InvalidField(message, field="id", fix="quorate request list shows the ids")
     return _read_held(found[0])
 
 
@@ -154,8 +154,8 @@ def draft_held_run() -> Iterator[Path]:
             for left in parent.glob(f"{_DRAFT_PREFIX}*"):
                 shutil.rmtree(left, ignore_errors=True)
             make_private_folder(draft)
-        except OSError as fault:
-            raise world_error(fault, parent, "writing") from None
+        except OSError as error:
+            raise world_error(error, parent, "writing") from None
         stack.callback(shutil.rmtree, draft, ignore_errors=True)
         yield draft
 
@@ -165,8 +165,8 @@ def write_outputs(draft: Path, contents: Mapping[str, FileContent]) -> None:
     try:
         for name, content in contents.items():
             _write_output(_locate_output(draft, name), content)
-    except OSError as fault:
-        raise world_error(fault, draft, "writing") from None
+    except OSError as error:
+        raise world_error(error, draft, "writing") from None
 
 
 def commit_held_run(draft: Path, request: OpenedRequest, facts: HeldFacts) -> HeldRun:
@@ -178,8 +178,8 @@ def commit_held_run(draft: Path, request: OpenedRequest, facts: HeldFacts) -> He
         replace_file(draft / RUN_FILE, encode_document(facts))
         draft.rename(folder)
         sync_folder(folder.parent)
-    except OSError as fault:
-        raise world_error(fault, draft, "writing") from None
+    except OSError as error:
+        raise world_error(error, draft, "writing") from None
     return HeldRun(folder, facts)
 
 

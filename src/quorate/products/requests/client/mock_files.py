@@ -29,9 +29,9 @@ def write_mock(table: DraftTable, tables: Sequence[DraftTable]) -> bytes:
     write = {"csv": _write_csv, "excel": _write_workbook, "parquet": _write_parquet}[table.layout.format]
     try:
         return write(table, columns)
-    except (ValueError, LookupError, ArithmeticError, TypeError, RuntimeError) as fault:
-        said = f"the mock cannot be written as described: {str(fault)[:200]}"
-        raise BadText(said, field=table.name, fix="correct the layout or the columns") from None
+    except (ValueError, LookupError, ArithmeticError, TypeError, RuntimeError) as error:
+        message = f"the mock cannot be written as described: {str(error)[:200]}"
+        raise BadText(message, field=table.name, fix="correct the layout or the columns") from None
 
 
 def parse_arrow_type(text: str) -> Any:
@@ -92,8 +92,8 @@ def _write_workbook(table: DraftTable, columns: list[list[Any]]) -> bytes:
         for number in range(1, layout.sheet_number):
             book.add_worksheet(f"Empty{number}")
         sheet = book.add_worksheet(layout.sheet or None)
-    except xlsxwriter.exceptions.XlsxWriterException as fault:
-        raise ValueError(fault) from None
+    except xlsxwriter.exceptions.XlsxWriterException as error:
+        raise ValueError(error) from None
     sheet.write_column(0, 0, layout.preamble)
     for at, (column, values) in enumerate(zip(table.columns, columns, strict=True)):
         is_time = column.format.startswith("%H")
@@ -192,8 +192,8 @@ def _draw_column(table: DraftTable, column: Column, tables: Sequence[DraftTable]
     if count < len(needed) and column.empty < 1:
         raise BadText("the mock has too few rows for all categories", field=place, fix="raise mock_rows")
     if size < (count if column.unique else min(count, 1)):
-        said = f"the column has only {size:,} possible values for {count:,} rows"
-        raise BadText(said, field=place, fix="lower mock_rows, or allow more values")
+        message = f"the column has only {size:,} possible values for {count:,} rows"
+        raise BadText(message, field=place, fix="lower mock_rows, or allow more values")
     if column.unique:
         indexes = random.sample(range(size), max(count, 0))
     else:
@@ -213,8 +213,8 @@ def _list_parent_values(
     if column.key in above:
         raise BadText("the keys refer to one another in a circle", field=above[0], fix="remove one of the keys")
     if table.mock:
-        said = f"the key refers to {table.name}, whose mock is your own"
-        raise BadText(said, field=above[-1], fix="supply a mock for this table too")
+        message = f"the key refers to {table.name}, whose mock is your own"
+        raise BadText(message, field=above[-1], fix="supply a mock for this table too")
     cells = _draw_column(table, parent[1], tables, above)
     values = [cell for cell in dict.fromkeys(cells) if not isinstance(cell, Gap)]
     return len(values), values.__getitem__

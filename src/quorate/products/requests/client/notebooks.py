@@ -116,9 +116,9 @@ class _Reader:
             self._cell += 1
             self._read_cell(cell, next(olds, {}))
         findings = []
-        for said, cells in self._found.items():
+        for message, cells in self._found.items():
             listed = ", ".join(map(str, sorted(cells)[:5])) + ", …" * (len(cells) > 5)
-            findings.append(said if cells == {0} else f"{said} (cell{'s' * (len(cells) > 1)} {listed})")
+            findings.append(message if cells == {0} else f"{message} (cell{'s' * (len(cells) > 1)} {listed})")
         text = "".join(f"{line}\n" for line in self._lines).encode(errors="backslashreplace")
         return Notebook(text, tuple(self._parts), tuple(findings))
 
@@ -152,7 +152,7 @@ class _Reader:
             elif media in _FIGURES:
                 self._add_figure(_FIGURES[media], _join(value))
             else:
-                names = (said for word, said in _HIDDEN_TYPES.items() if word in media)
+                names = (label for word, label in _HIDDEN_TYPES.items() if word in media)
                 self._hide(next(names, "an output of another type, such as LaTeX or JSON"))
 
     def _add_text(self, title: str, text: str) -> None:
@@ -179,5 +179,5 @@ class _Reader:
     def _hide(self, what: str) -> None:
         self._note(f"in the file, but neither shown nor checked: {what}")
 
-    def _note(self, said: str) -> None:
-        self._found.setdefault(said, set()).add(self._cell)
+    def _note(self, message: str) -> None:
+        self._found.setdefault(message, set()).add(self._cell)

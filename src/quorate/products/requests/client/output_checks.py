@@ -309,8 +309,8 @@ def _check_text(named: str, content: bytes, rules: ReleaseRules, values: Collect
     small = (cell for table in tables for cell in table.counts if table.is_small(cell, rules.small_count_max))
     for cell in sorted(islice(small, FLAGS_MAX), key=lambda cell: (cell.row, cell.column)):
         holder = f"field {cell.column}" if parsed.kind == "text" and cell.column else "this"
-        said = f"{holder} seems to have a count from 1 to {rules.small_count_max}"
-        flags.append(Flag("small-count", said, cell.row, 0 if parsed.kind == "text" else cell.column))
+        message = f"{holder} seems to have a count from 1 to {rules.small_count_max}"
+        flags.append(Flag("small-count", message, cell.row, 0 if parsed.kind == "text" else cell.column))
     phrases, has_short = _index_values(frozenset(values or ()))
     gaps += ["identifying values, because the real table cannot be read here or has changed"] * (values is None)
     gaps += ["identifying numbers of up to 4 digits, which look like any count"] * has_short

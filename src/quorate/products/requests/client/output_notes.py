@@ -16,8 +16,8 @@ def parse_notes(words: Sequence[str], asked: Sequence[str], field: str) -> dict[
     for word in words:
         name = max((name for name in asked if word.startswith(f"{name}=")), key=len, default="")
         if not name or name in texts:
-            said = f"{word[:80]!r} names {'an output again' if name else 'no output that the request asks for'}"
-            raise InvalidField(said, field=field, fix=f"write NAME=TEXT at most once for each of {some(asked, 20)}")
+            message = f"{word[:80]!r} names {'an output again' if name else 'no output that the request asks for'}"
+            raise InvalidField(message, field=field, fix=f"write NAME=TEXT at most once for each of {some(asked, 20)}")
         texts[name] = word[len(name) + 1 :]
     return texts
 
@@ -29,8 +29,8 @@ def build_notes(texts: Mapping[str, str], asked: Sequence[str], field: str) -> t
     a note about the log would show that the run has failed.
     """
     if others := [name for name in texts if name not in asked]:
-        said = f"the request does not ask for {some(others)}, so the analyst must not be told that name"
-        raise InvalidField(said, field="file", fix=f"choose from {some(asked, 20)}")
+        message = f"the request does not ask for {some(others)}, so the analyst must not be told that name"
+        raise InvalidField(message, field="file", fix=f"choose from {some(asked, 20)}")
     for name, text in texts.items():
         require_line(text, f"the text about {some([name])}", field)
     return tuple(OutputNote(name, texts[name]) for name in asked if name in texts)
@@ -40,8 +40,8 @@ def require_line(text: str, subject: str, field: str) -> None:
     """Raise InvalidField unless `text` is one line that is neither empty nor too long."""
     if odd := next((character for character in text if not character.isprintable()), ""):
         name = unicodedata.name(odd, f"U+{ord(odd):04X}")
-        said = f"{subject} must be one line of plain text, but character {text.index(odd) + 1} is {name}"
-        raise InvalidField(said, field=field, fix="remove that character, or replace it with an ordinary space")
+        message = f"{subject} must be one line of plain text, but character {text.index(odd) + 1} is {name}"
+        raise InvalidField(message, field=field, fix="remove that character, or replace it with an ordinary space")
     if not text.strip() or len(text) > NOTE_CHARACTERS_MAX:
         limit = f"1 to {NOTE_CHARACTERS_MAX:,} characters"
         raise InvalidField(f"{subject} must be one line of plain text", field=field, limit=limit, fix="reword it")
