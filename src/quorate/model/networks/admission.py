@@ -1,4 +1,4 @@
-"""The messages between a newcomer and the authority's admission endpoint. None reaches the ledger or the mesh."""
+"""Messages between a node and a governor's admission endpoint (`Desk` in names). They bypass ledger and mesh."""
 
 from typing import Annotated, Literal
 
@@ -19,8 +19,8 @@ Sentence = Annotated[str, msgspec.Meta(max_length=512)]
 
 
 class DeskTerms(Value, frozen=True, tag="desk_terms"):
-    """The desk's answer to an empty question. With `puzzle_bits` 0, it admits nobody without an invitation.
-    `vote_key_bytes` is the length of a validator's public key, which tells its kind; it is 0 under a sequencer."""
+    """The endpoint's response to an empty request. With `puzzle_bits` 0, it admits nobody without an invitation.
+    `vote_key_bytes` is the length of a validator's public key, which identifies the key type, or 0 with a sequencer."""
 
     size_max = KIB
 
@@ -33,8 +33,8 @@ class DeskTerms(Value, frozen=True, tag="desk_terms"):
 
 
 class JoinRequest(Value, frozen=True, tag="join_request"):
-    """The identity with the keys `bundle` asks to become a member, and for a certificate for `tls_key`. A requester's
-    node brings the keys of its `user`. Without the `secret` of an invitation, `solution` must solve the puzzle."""
+    """A request to admit the identity with the keys `bundle`, and to issue a certificate for `tls_key`. A requester's
+    node adds the keys of its `user`. Without the `secret` of an invitation, `solution` must be a proof of work."""
 
     size_max = 12 * KIB
 
@@ -53,7 +53,7 @@ class JoinRequest(Value, frozen=True, tag="join_request"):
 
 
 class RenewRequest(Value, frozen=True, tag="renew_request"):
-    """A member asks for a new certificate for `tls_key`. It needs no old one."""
+    """A member's request for a new certificate for `tls_key`. It does not need a valid old certificate."""
 
     size_max = 8 * KIB
 
@@ -64,7 +64,7 @@ class RenewRequest(Value, frozen=True, tag="renew_request"):
 
 
 class PresenceRequest(Value, frozen=True, tag="presence_request"):
-    """A member asks whether a node with its keys is connected to this governor's."""
+    """A member's request to check whether a node with its keys is already connected to this governor's node."""
 
     size_max = 8 * KIB
 
@@ -74,7 +74,7 @@ class PresenceRequest(Value, frozen=True, tag="presence_request"):
 
 
 class PresenceAnswer(Value, frozen=True, tag="presence_answer"):
-    """The answer to a PresenceRequest."""
+    """The response to a `PresenceRequest`."""
 
     size_max = KIB
 
@@ -82,7 +82,7 @@ class PresenceAnswer(Value, frozen=True, tag="presence_answer"):
 
 
 class DesksRequest(Value, frozen=True, tag="desks_request"):
-    """A member asks for the certificates and addresses of the present governors."""
+    """A member's request for the certificates and addresses of the current governors."""
 
     first_protocol = 10
     size_max = 8 * KIB
@@ -96,7 +96,7 @@ AdmissionQuestion = JoinRequest | RenewRequest | PresenceRequest | DesksRequest
 
 
 class DeskRequest(Value, frozen=True, tag="desk_request"):
-    """`body` is a DeskQuestion. The node has signed its digest, and then the user, if it names one."""
+    """A signed request. `body` is an `AdmissionQuestion`, whose digest the node signs, and then its user, if any."""
 
     size_max = 32 * KIB
 
@@ -109,8 +109,8 @@ class DeskRequest(Value, frozen=True, tag="desk_request"):
 
 
 class Welcome(Value, frozen=True, tag="welcome"):
-    """The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
-    governor's processes on the mesh. `desks` is the value of that name."""
+    """The response to a successful `JoinRequest`, with everything that the new member needs to start. `connect` has the
+    mesh addresses of the governor's processes. `desks` is an encoded `Desks`: the governors' admission endpoints."""
 
     size_max = Genesis.size_max + MIB
 
@@ -126,7 +126,7 @@ class Welcome(Value, frozen=True, tag="welcome"):
 
 
 class Renewed(Value, frozen=True, tag="renewed"):
-    """The answer to a RenewRequest."""
+    """The response to a `RenewRequest`."""
 
     size_max = 4 * KIB
 
@@ -134,7 +134,7 @@ class Renewed(Value, frozen=True, tag="renewed"):
 
 
 class DeskRefusal(Value, frozen=True, tag="desk_refusal"):
-    """Why the desk does not do what it was asked. `error` names a class of errors."""
+    """The admission endpoint's error response. `error` is the name of an error class."""
 
     size_max = 16 * KIB
 

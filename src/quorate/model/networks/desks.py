@@ -1,4 +1,4 @@
-"""Where the governors admit, as it is told to a node that cannot hear the ledger (docs/adr/networks.md)."""
+"""Lists of the governors' admission endpoints, for a node that cannot reach the ledger (docs/adr/networks.md)."""
 
 from typing import Annotated
 
@@ -13,8 +13,8 @@ from quorate.model.units import MIB, Count
 
 
 class Desks(Value, frozen=True, tag="desks"):
-    """The `governors` after `known` changes of members. The one that tells comes twice while the ledger lacks its new
-    certificate or address."""
+    """The `governors`, with their admission endpoints, after `known` membership changes. The responding governor is
+    listed twice while the ledger lacks its new certificate or address."""
 
     first_protocol = 10
     size_max = DESKS_BYTES_MAX
@@ -24,8 +24,8 @@ class Desks(Value, frozen=True, tag="desks"):
 
 
 class DesksAnswer(Value, frozen=True, tag="desks_answer"):
-    """The answer to a DesksRequest. The node with the keys `bundle` has signed the request and `desks`, because the
-    asker may not know its certificate. `connect` is as in a Welcome, and counts only if the asker does."""
+    """The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, because the
+    caller may not know its certificate. `connect` is as in `Welcome`; being unsigned, it needs a known certificate."""
 
     first_protocol = 10
     size_max = MIB

@@ -1,4 +1,4 @@
-"""What organisations exchange to found a network together (docs/adr/networks.md)."""
+"""The file that organisations exchange to found a network together (docs/adr/networks.md)."""
 
 from quorate.model.networks.admission import Pem, Sentence
 from quorate.model.serialization.codec import Value
@@ -8,8 +8,8 @@ from quorate.model.validators import SeatKeys
 
 
 class FoundingCard(Value, frozen=True, tag="founding_card"):
-    """The public keys of one organisation. Its desk is at `address`. Its validator, node and engine have the next
-    ports."""
+    """The public keys of one founding organisation. Its admission endpoint is at `address`. Its validator, node and
+    consensus engine use the following ports. `seat` has the validator's consensus keys."""
 
     first_protocol = 10
     size_max = 64 * KIB

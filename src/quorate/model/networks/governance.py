@@ -1,8 +1,8 @@
 """Who governs a network, and how its governors decide (docs/adr/networks.md).
 
-    Propose, by one governor ──▶ Approve, by others ──▶ carried, once `threshold` present governors approve
+    Propose, by one governor ──▶ Approve, by others ──▶ passed, once `threshold` current governors approve
 
-Both events count among the changes of members, so every node knows the governors and what they are asked.
+Both ledger events here are numbered as membership changes, so every node learns of the governors and their proposals.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from quorate.model.units import DAY_MS, Bytes32, Count, Hash, Micro, Ms, Node, N
 
 GOVERNORS_MAX = 16
 PROPOSAL_MS = 7 * DAY_MS
-"""How long a proposal stays open. That of an invitation ends with the invitation."""
+"""How long a proposal stays open. A proposed invitation instead stays open until the invitation expires."""
 FOUNDER = "founder"
-"""The organisation of the founder's node, which has no operator. Its validator has this one."""
+"""The organisation of the founder's node, which has no operator. It is also the operator of the founder's validator."""
 TREASURY = NodeId(b"quorate treasury".ljust(32, b"\0"))
-"""The id of the governors' common treasury. It is the digest of no key."""
+"""The account id of the governors' common treasury. No key has this digest, so nobody can sign for it."""
 Accounts = Annotated[tuple[Node, ...], msgspec.Meta(max_length=GOVERNORS_MAX)]
 
 
 class Governor(Part, frozen=True):
-    """The member that signs for one organisation. It admits newcomers at `address`, and certifies their TLS keys under
-    `authority_pem`. Both are empty until it has named them."""
+    """The member that signs for one organisation. It admits new members at `address`, and signs their TLS certificates
+    with the authority `authority_pem`. Both are empty until it has published them."""
 
     account: Node
     authority_pem: Pem
@@ -37,7 +37,7 @@ class Governor(Part, frozen=True):
 
 
 class Governors(Part, frozen=True):
-    """`threshold` of the `members` decide. Each belongs to another organisation."""
+    """The governors, each from a different organisation. A decision needs `threshold` of the `members`."""
 
     members: Annotated[tuple[Governor, ...], msgspec.Meta(max_length=GOVERNORS_MAX)]
     threshold: Small
@@ -50,7 +50,7 @@ class Governors(Part, frozen=True):
         return next((one for one in self.members if one.account == account), None)
 
     def approving(self, proposal: Proposal) -> tuple[NodeId, ...]:
-        """The approvals that count. Those of former governors do not."""
+        """Return the current governors that approve `proposal`. Approvals of former governors do not count."""
         return tuple(account for account in self.accounts if account in proposal.approvers)
 
     def carry(self, proposal: Proposal) -> bool:
@@ -63,8 +63,8 @@ def first_governors(genesis: Genesis) -> Governors:
 
 
 class InvitationTerms(Part, frozen=True):
-    """Until `expires_ms`, the governor `sponsor` may admit so many `machines` of one `operator`, by its invitation
-    `id`. `roles` are as in `Register`. Only with `node` among them may a machine bring a user."""
+    """Permission for the governor `sponsor` to admit up to `machines` machines of one `operator` with its invitation
+    `id`, until `expires_ms`. `roles` are as in `Register`. Only the role `node` lets a machine register a user."""
 
     sponsor: Node
     id: Word
@@ -76,22 +76,22 @@ class InvitationTerms(Part, frozen=True):
 
 
 class Appointment(Part, frozen=True):
-    """These `accounts` replace the governors, and `threshold` of them decide."""
+    """A motion to replace the governors with `accounts`, of which `threshold` must then approve each decision."""
 
     accounts: Accounts
     threshold: Small
 
 
 class TreasuryPayment(Part, frozen=True):
-    """The treasury gives money `to` an account."""
+    """A motion to pay `amount_micro` from the treasury to the account `to`."""
 
     to: Node
     amount_micro: Micro
 
 
 class Motion(Part, frozen=True):
-    """What governors decide. It has exactly one field. `upgrade` is a protocol. `hand_over` is the sequencer, which
-    may then hand the ledger over to validators."""
+    """What the governors vote on. Exactly one field is set. `upgrade` is a protocol number. `hand_over` names the
+    sequencer, which may then hand the ledger over to validators."""
 
     invite: Annotated[InvitationTerms | None, Since(10)] = None
     remove: Annotated[Node | None, Since(10)] = None
@@ -102,8 +102,8 @@ class Motion(Part, frozen=True):
 
 
 class Proposal(Part, frozen=True):
-    """A motion that is open before `until_ms`. `number` is that of its first event. If it is an invitation, `used`
-    machines have joined by it."""
+    """A motion that is open until `until_ms`. `number` is the number of its first ledger event. For an invitation,
+    `used` counts the machines that have joined with it."""
 
     number: Count
     proposer: Node
@@ -113,19 +113,19 @@ class Proposal(Part, frozen=True):
     until_ms: Ms
 
     def ends_with(self, member: NodeId, operator: str) -> bool:
-        """Whether this is an invitation by which the member could come back with new keys after its removal."""
+        """Return whether this is an invitation with which `member` could rejoin with new keys after its removal."""
         terms = self.motion.invite
         return terms is not None and (terms.sponsor == member or (self.used > 0 and terms.operator == operator))
 
     @property
     def places(self) -> int:
-        """How many more machines may join by it."""
+        """How many more machines may join with this invitation."""
         return self.motion.invite.machines - self.used if self.motion.invite else 0
 
 
 class Propose(Value, frozen=True, tag="propose"):
-    """Transaction: a governor proposes `motion`, and approves it. If the same motion is open and is no payment, it
-    approves that one. The transaction expires like a transfer."""
+    """Transaction: a governor proposes `motion`, and approves it. If an equal motion is already open and is not a
+    payment, the governor approves that instead. The transaction expires like a transfer."""
 
     first_protocol = 10
 
@@ -149,7 +149,7 @@ class Approve(Value, frozen=True, tag="approve"):
 
 
 class NameDesk(Value, frozen=True, tag="name_desk"):
-    """Transaction: a governor replaces its own `authority_pem` and `address`. It expires like a transfer."""
+    """Transaction: a governor publishes its certificate and admission address. It expires like a transfer."""
 
     first_protocol = 10
 
@@ -161,8 +161,8 @@ class NameDesk(Value, frozen=True, tag="name_desk"):
 
 
 class ProposalChanged(Value, frozen=True, tag="proposal_changed"):
-    """Ledger event: `transaction` has left `proposal` so. If it `is_done`, it has taken effect, and is closed. One
-    without approvers is closed too. `number` counts the changes of members."""
+    """Ledger event: `proposal` is in this state after `transaction`. `is_done` means that it has taken effect and is
+    closed. A proposal without approvers is closed too. `number` counts the membership changes."""
 
     first_protocol = 10
 
@@ -176,7 +176,7 @@ class ProposalChanged(Value, frozen=True, tag="proposal_changed"):
 
 
 class GovernorsChanged(Value, frozen=True, tag="governors_changed"):
-    """Ledger event: these are the `governors` from now on. `number` counts the changes of members."""
+    """Ledger event: these are the `governors` from now on. `number` counts the membership changes."""
 
     first_protocol = 10
 

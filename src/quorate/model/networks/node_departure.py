@@ -15,22 +15,22 @@ OBLIGATIONS_MAX = 128
 
 
 class Goodbye(Value, frozen=True, tag="goodbye"):
-    """A node says that its process ends now. The time of its clock shows whether a Hello was sent before or after."""
+    """A node's notice that its process is exiting. `now_ms` orders it against the same node's `Hello` messages."""
 
     now_ms: Count
 
 
 class AskObligations(Value, frozen=True, tag="ask_obligations"):
-    """A node asks the ledger what it is still bound to. The answer repeats `nonce`."""
+    """A node's request to the ledger for its open obligations. The response repeats `nonce`."""
 
     network: Hash
     nonce: Bytes32
 
 
 class Obligation(Part, frozen=True):
-    """An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
-    `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
-    `commit_by_ms`."""
+    """An open agreement in which the node has to act. `may_cancel` means that the node made the agreement and has not
+    ended it. `sealed_opening` is set if the node is a member whose bond is at stake, and has not yet revealed this
+    opening. It may do so after `commit_by_ms`."""
 
     agreement: Hash
     may_cancel: bool
@@ -39,9 +39,9 @@ class Obligation(Part, frozen=True):
 
 
 class Obligations(Value, frozen=True, tag="obligations"):
-    """The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
-    them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some
-    of those whose vouchers the node signs or gets. `seats` has the names of the services in which it has a seat."""
+    """The response to `AskObligations`. `agreements` counts the open agreements that the node made or was drawn for,
+    and `due` lists some of them. `offered_ms` is the time of its newest offer that is not withdrawn, or 0. `channels`
+    lists some of its payment channels. `seats` names the services of which it hosts a replica."""
 
     network: Hash
     nonce: Bytes32
@@ -53,16 +53,16 @@ class Obligations(Value, frozen=True, tag="obligations"):
 
 
 class ServiceView(msgspec.Struct, frozen=True):
-    """`service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve."""
+    """A node's state: serving, drained, recovering or left. `jobs_open` includes jobs that have it as a reserve."""
 
     service: str
     jobs_open: Small
 
 
 class DepartureView(msgspec.Struct, frozen=True):
-    """A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now.
-    `stake_micro` is their own stake, and what their channels still hold. Stake that is on its way back is free at
-    `due_ms`."""
+    """The money of a node that has left, and of its user. The node stays a `member` while either has money.
+    `free_micro` can be sent now. `stake_micro` is their own stake plus the money in their channels. Stake that is being
+    withdrawn is free at `due_ms`."""
 
     member: bool
     free_micro: int

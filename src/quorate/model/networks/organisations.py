@@ -1,4 +1,4 @@
-"""Whose share of seats, compiling and storage an account uses (docs/adr/services.md)."""
+"""Maps accounts to the organisations whose replica, compile and storage quotas they use (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from quorate.model.units import NodeId
 
 
 class Organisations:
-    """Made from each account that was admitted, with the operator of its admission. All other accounts cost nothing,
-    so together they are one organisation. Accounts of the genesis without an operator are the founder's."""
+    """Built from the admitted accounts and their operators. Anyone can create other accounts for free, so those all
+    count as one organisation. Genesis accounts without an operator belong to the founder."""
 
     def __init__(self, admitted: Iterable[tuple[NodeId, str]]) -> None:
         self._operators: Mapping[NodeId, str] = dict(admitted)

@@ -1,9 +1,9 @@
-"""How a network goes on to a newer protocol (docs/adr/networks.md).
+"""The messages that upgrade a network to a newer protocol (docs/adr/networks.md).
 
-    AskRelease ──▶ ReleaseReport, of every member ──▶ Upgrade, by the governors ──▶ Upgraded, to every member
+    AskRelease ──▶ ReleaseReport, from every member ──▶ Upgrade, by the governors ──▶ Upgraded, to every member
 
-None of these values ever gets a later field, because a node that is too old must still read them. The two messages are
-signed: release 0.2.0 passes over a signed message that it does not know, but drops the envelope of an unsigned one.
+No field may ever be added to these values, because outdated nodes must still read them. The first two are signed,
+because release 0.2.0 skips an unknown signed message, but drops the whole envelope of an unknown unsigned one.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class AskRelease(Value, frozen=True, tag="ask_release"):
 
 
 class ReleaseReport(Value, frozen=True, tag="release_report"):
-    """At `time_ms`, its signer runs `release`, which speaks every protocol up to `protocol`."""
+    """A member's report that at `time_ms` it runs `release`, which supports every protocol up to `protocol`."""
 
     network: Hash
     release: Word
@@ -36,9 +36,9 @@ class ReleaseReport(Value, frozen=True, tag="release_report"):
 
 
 class Upgrade(Value, frozen=True, tag="upgrade"):
-    """Transaction: the governors put `protocol` in force. `reports` are those of validators with more than two thirds
-    of the power; a sequencer needs none. The offers of the `absent` are withdrawn, because they may come back with a
-    release that cannot keep them."""
+    """Transaction: the governors put `protocol` in force. `reports` must come from validators with more than two thirds
+    of the voting power; a sequencer needs none. The offers of the `absent` members are withdrawn, because those members
+    may return with a release that cannot honour them."""
 
     network: Hash
     protocol: Small
@@ -47,8 +47,8 @@ class Upgrade(Value, frozen=True, tag="upgrade"):
 
 
 class Upgraded(Value, frozen=True, tag="upgraded"):
-    """Ledger event: `protocol` is in force, from this event of block `height` on. `number` counts it among the changes
-    of members, so that every node hears of it."""
+    """Ledger event: `protocol` is in force from this event of block `height` on. It has a `number` among the membership
+    changes, so that every node receives it."""
 
     first_protocol = 10
 

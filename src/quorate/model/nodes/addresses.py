@@ -10,15 +10,15 @@ from quorate.errors import InvalidField
 
 PORT_MAX = 65_535
 LinkKind = Literal["tls", "quic"]
-"""TLS 1.3 over TCP, or QUIC over UDP. Both use the same certificates, and the same number of a port."""
+"""TLS 1.3 over TCP, or QUIC over UDP. Both use the same certificates and the same port number."""
 
-# Nothing else may pass, because Zenoh reads options from an address after `#` and `?`.
+# Accept only these characters, because Zenoh parses options that follow `#` or `?` in an address.
 _FORM = re.compile(r"(?:\[(?P<six>[0-9a-f:.]{2,45})\]|(?P<host>[a-z0-9.-]{1,253})):(?P<port>[0-9]{1,5})")
 _LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 
 
 class NodeAddress(NamedTuple):
-    """`host` has no brackets, so the pair can be given to a socket."""
+    """A host and a port. An IPv6 `host` has no brackets, so the pair can be passed to a socket."""
 
     host: str
     port: int
@@ -28,12 +28,12 @@ class NodeAddress(NamedTuple):
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether it means every address of a machine. One can listen there, but nobody can dial it."""
+        """Whether the host means all addresses of a machine, which is valid for listening but not for connecting."""
         return self.host in ("0.0.0.0", "::")
 
 
 def parse_endpoint(text: str, field: str) -> NodeAddress:
-    """Raises InvalidField for anything but a host and a port. A name is not looked up."""
+    """Parse HOST:PORT, or raise InvalidField. A host name is not resolved."""
     match = _FORM.fullmatch(text.lower())
     host = _host(match) if match else None
     if match is None or host is None or not 1 <= int(match["port"]) <= PORT_MAX:

@@ -1,4 +1,4 @@
-"""The types between a consensus engine and the ledger (`ports.Application`). None travels between nodes."""
+"""The types passed between a consensus engine and the ledger (`ports.Application`), never between nodes."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ from typing import NamedTuple
 
 
 class Voter(NamedTuple):
-    """The public key with which an engine votes. Power 0 takes its vote away."""
+    """The public key with which a validator's engine votes, and its voting power. Power 0 removes the voter."""
 
     key: bytes
     power: int
 
 
 class Extension(NamedTuple):
-    """What a voter has added to its vote. `address` is the first 20 bytes of the SHA-256 of its key."""
+    """Data that a voter has attached to its vote. `address` is the first 20 bytes of the SHA-256 of its key."""
 
     address: bytes
     data: bytes
 
 
 class Proposal(NamedTuple):
-    """A block of the engine. `offenders` has the addresses of voters against which the engine has checked evidence."""
+    """A block from the engine. `offenders` has the addresses of voters whose misbehaviour the engine has verified."""
 
     height: int
     time_ms: int
@@ -30,7 +30,7 @@ class Proposal(NamedTuple):
 
 
 class Agreed(NamedTuple):
-    """The hash of the ledger after the engine's block `height`. `changes` hold from block `height` + 2."""
+    """The hash of the ledger after the engine's block `height`. `changes` apply from block `height` + 2."""
 
     height: int
     hash: bytes

@@ -1,8 +1,5 @@
-"""Device profiles: a node holds itself to the memory and about the speed of a small board.
-
-A profile is not the board. The speeds are shares of one core of the machine that runs the node. They were chosen as
-round figures, and not measured on boards.
-"""
+"""Device profiles, with which a node limits itself to the memory and roughly the speed of a small board. The speeds are
+shares of one core of the host. They are round estimates, and were not measured on real boards."""
 
 from __future__ import annotations
 
@@ -13,11 +10,11 @@ from quorate.model.units import MIB
 
 NO_PROFILE = "none"
 NODE_BYTES = 256 * MIB
-"""What a profile keeps for the node and the system. Guests share the rest."""
+"""The memory that a profile reserves for the node and the system. Guests share the rest."""
 
 
 class DeviceProfile(NamedTuple):
-    """The node's process and each guest get `cpu_per_mille` thousandths of a core."""
+    """The limits of one board. The node's process and each guest get `cpu_per_mille` thousandths of a core."""
 
     name: str
     memory_bytes: int
@@ -41,7 +38,7 @@ PROFILES = {
 
 
 def profile_named(name: str) -> DeviceProfile | None:
-    """None for `none` and for an empty name. Raises InvalidField for an unknown one."""
+    """Return the named profile, or None for `none` or an empty name. Raise InvalidField for an unknown name."""
     if name not in (*PROFILES, NO_PROFILE, ""):
         limit = ", ".join((*PROFILES, NO_PROFILE))
         raise InvalidField(

@@ -14,7 +14,7 @@ _Sealed = Annotated[bytes, msgspec.Meta(max_length=COPY_BYTES_MAX)]
 
 
 class KeepJobCopy(Value, frozen=True, tag="keep_job_copy"):
-    """Asks a provider to keep `sealed` for the sender. The response has its digest as the nonce."""
+    """Asks a provider to store `sealed` for the sender. The response's nonce is the digest of `sealed`."""
 
     first_protocol = 12
     size_max = COPY_BYTES_MAX + KIB
@@ -23,7 +23,7 @@ class KeepJobCopy(Value, frozen=True, tag="keep_job_copy"):
 
 
 class AskJobCopy(Value, frozen=True, tag="ask_job_copy"):
-    """Asks for the sender's copy with the lowest digest above `after`. The response has that as the nonce."""
+    """Asks for the sender's copy with the lowest digest above `after`. The response's nonce is `after`."""
 
     first_protocol = 12
 
@@ -31,7 +31,7 @@ class AskJobCopy(Value, frozen=True, tag="ask_job_copy"):
 
 
 class JobCopyNews(Value, frozen=True, tag="job_copy_news"):
-    """Says whether the provider has the copy. `sealed` is empty unless it was asked for."""
+    """The provider's response: whether it has the copy. `sealed` is set only in a response to `AskJobCopy`."""
 
     first_protocol = 12
     size_max = COPY_BYTES_MAX + KIB

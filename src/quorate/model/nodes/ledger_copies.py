@@ -10,14 +10,14 @@ from quorate.model.units import KIB, Bytes32, Count
 PIECE_BYTES_MAX = 256 * KIB
 NO_ID = bytes(32)
 COPIED = "copied to"
-"""A summary begins with this if the ledger has a copy."""
+"""The prefix of `KeepCopy.summary` if the ledger has a copy."""
 
 _Sealed = Annotated[bytes, msgspec.Meta(max_length=4 * KIB)]
 _Sentence = Annotated[str, msgspec.Meta(max_length=1024)]
 
 
 class CopyPiece(Value, frozen=True, tag="copy_piece"):
-    """The piece `index` of the copy `stream`. It has a `mark` if the pieces up to here make a complete store."""
+    """Piece number `index` of the copy `stream`. `mark` is set if the pieces up to here form a complete store."""
 
     first_protocol = 12
     size_max = PIECE_BYTES_MAX + 8 * KIB
@@ -29,8 +29,8 @@ class CopyPiece(Value, frozen=True, tag="copy_piece"):
 
 
 class KeepCopy(Value, frozen=True, tag="keep_copy"):
-    """The sequencer asks what a member keeps. The member first saves `notice` and `piece`, but only if `after` is the
-    nonce of the last request that it saved. `summary` is for its status. With a `fix`, the ledger is waiting."""
+    """The sequencer's request for what a member has stored. The member first saves `notice` and `piece`, if `after` is
+    the nonce of the last request that it saved. Its status shows `summary`, and `fix` while the ledger is waiting."""
 
     first_protocol = 12
     size_max = PIECE_BYTES_MAX + 32 * KIB
@@ -44,8 +44,8 @@ class KeepCopy(Value, frozen=True, tag="keep_copy"):
 
 
 class CopyKept(Value, frozen=True, tag="copy_kept"):
-    """What a member has on disk: the nonce of the `latest` request that it saved, its notice, and the mark of its
-    complete copy. Nodes on one kernel have the same `machine`."""
+    """A member's response about what it has stored: the nonce of the `latest` request that it saved, the notice, and
+    the mark of its complete copy. Nodes that run on the same kernel report the same `machine`."""
 
     first_protocol = 12
     size_max = 16 * KIB

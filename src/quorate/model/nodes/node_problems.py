@@ -42,7 +42,7 @@ PROBLEM_KINDS: Mapping[str, ProblemKind] = {
     "model": ProblemKind("a model could not be converted", errors.UnsupportedMachine, stops_work=False),
     "not_serving": ProblemKind("the node is drained, is recovering or has left"),
 }
-"""By code, the most serious first."""
+"""The kinds of problem by code, most serious first."""
 
 
 def describe_problem_code(code: str) -> ProblemKind:

@@ -1,4 +1,4 @@
-"""A channel holds a payer's money for one provider. Vouchers say how much of it is earned (docs/adr/market.md)."""
+"""A payment channel holds a payer's money for one provider, which earns it through vouchers (docs/adr/market.md)."""
 
 from typing import Annotated, Literal, TypeAlias
 
@@ -10,13 +10,13 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import DIGEST_BYTES, Bytes32, Count, Hash, Micro, Ms, Node, Small
 
 CHANNELS_MAX = 64
-"""The most open channels of one payer."""
+"""The maximum number of open channels per payer."""
 ChannelStage = Literal["opening", "open", "closing", "ended"]
 
 
 class OpenChannel(Value, frozen=True, tag="open_channel"):
-    """Puts free money of the signer aside for `payee`. Only `node` may sign its vouchers. It expires like a
-    transfer."""
+    """Transaction: sets aside part of the signer's free balance for `payee`. Only `node` may sign the channel's
+    vouchers. The transaction expires like a transfer."""
 
     network: Hash
     node: Node
@@ -27,9 +27,9 @@ class OpenChannel(Value, frozen=True, tag="open_channel"):
 
 
 class Voucher(Value, frozen=True, tag="voucher"):
-    """Signed by the payer's node: `paid_micro` of the channel belong to the payee, in all. The sum only grows, so the
-    highest voucher is the newest. `part_micro` of it pay for `agreement`, which is empty if the voucher only repeats
-    the sum. With `last`, the node asks the payee to end the channel. The ledger reads only the sum."""
+    """A statement, signed by the payer's node, that the payee has earned a total of `paid_micro`. The total only grows,
+    so the highest voucher is the newest. `part_micro` of it pays for `agreement`, which is empty if the voucher only
+    repeats the total. `last` asks the payee to end the channel. The ledger reads only the total."""
 
     network: Hash
     channel: Hash
@@ -40,9 +40,9 @@ class Voucher(Value, frozen=True, tag="voucher"):
 
 
 class DrawChannel(Value, frozen=True, tag="draw_channel"):
-    """Pays the payee what `voucher` adds to earlier draws. Anyone may send it. `then` says what follows. `stay`:
-    nothing. `close` by the payee: the channel ends. `close` by the payer or its node: a window opens for higher
-    vouchers. `end`: the channel ends, if that window is over. At the end, the payer gets the rest."""
+    """Transaction: pays the payee the part of `voucher` that was not yet paid out. Anyone may send it. With `then` set
+    to `stay`, the channel stays open. `close` ends it if the payee signs; if the payer or its node signs, a window for
+    higher vouchers opens. `end` ends it after that window. The payer gets the remainder when the channel ends."""
 
     network: Hash
     channel: Hash
@@ -64,12 +64,12 @@ class ChannelOpened(Value, frozen=True, tag="channel_opened"):
 
 
 Funding: TypeAlias = EscrowOpened | ChannelOpened
-"""The event that shows that there is money for a job."""
+"""The ledger event that proves that a job is funded."""
 
 
 class ChannelDrawn(Value, frozen=True, tag="channel_drawn"):
-    """Ledger event: the payee got `amount_micro`, and has `drawn_micro` in all. `ends_ms` is the end of the payer's
-    window, or 0. If the channel has `ended`, the payer got `refund_micro` back."""
+    """Ledger event: the payee was paid `amount_micro`, which makes `drawn_micro` in total. `ends_ms` is the end of the
+    window that the payer opened by closing, or 0. If the channel has `ended`, the payer got `refund_micro` back."""
 
     network: Hash
     channel: Hash
@@ -86,8 +86,8 @@ class ChannelDrawn(Value, frozen=True, tag="channel_drawn"):
 
 
 class AskChannel(Value, frozen=True, tag="ask_channel"):
-    """A node asks the ledger about a channel. A validator below `height` stays silent. With `proof`, the proof of the
-    opening comes too."""
+    """A request for the state of a channel. A validator that has not reached `height` does not respond. With `proof`,
+    the ledger also sends the proof that the channel was opened."""
 
     network: Hash
     channel: Hash
@@ -97,14 +97,14 @@ class AskChannel(Value, frozen=True, tag="ask_channel"):
 
 
 class ChannelStanding(Part, frozen=True):
-    """What has happened to an open channel, as in `ChannelDrawn`."""
+    """The state of an open channel. The fields are as in `ChannelDrawn`."""
 
     drawn_micro: Micro
     ends_ms: Ms
 
 
 class ChannelNews(Value, frozen=True, tag="channel_news"):
-    """The ledger's answer, which repeats `asked_ms`. `standing` is missing if it has no such channel, or no more."""
+    """The response to `AskChannel`. It repeats `asked_ms`. `standing` is None if the channel is unknown or ended."""
 
     network: Hash
     channel: Hash
@@ -113,16 +113,16 @@ class ChannelNews(Value, frozen=True, tag="channel_news"):
 
 
 class AskVoucher(Value, frozen=True, tag="ask_voucher"):
-    """A payee that has earned more than its highest voucher asks the payer's node to repeat the sum."""
+    """A payee's request to the payer's node for a voucher with the current total, if it has earned more than it got."""
 
     network: Hash
     channel: Hash
 
 
 class ChannelView(msgspec.Struct, frozen=True):
-    """A channel as one of its sides knows it. `side` is payer or payee. Vouchers have given `paid_micro` to the payee,
-    and the ledger has paid out `drawn_micro` of that. `left_micro` can still pay for jobs, or went back at the end.
-    `owed_micro` is delivered work without a voucher. After `ends_ms` the payer gets the rest without the payee."""
+    """A channel as seen from one `side`, payer or payee. Vouchers total `paid_micro`, of which the ledger has paid out
+    `drawn_micro`. `left_micro` can still pay for jobs, or was refunded at the end. `owed_micro` is for delivered work
+    without a voucher. After `ends_ms`, the payer can take the remainder without the payee's consent."""
 
     channel: str
     side: str

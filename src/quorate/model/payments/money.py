@@ -1,4 +1,4 @@
-"""The holdings and movements of an account, and the order that moves its money."""
+"""The holdings of an account, the history of its money movements, and the request that moves money."""
 
 from __future__ import annotations
 
@@ -30,20 +30,19 @@ Move: TypeAlias = TransferCredits | DepositStake | TakeStake
 MOVEMENTS_MAX = 10
 MACHINES_MAX = 64
 LEAVING_MAX = 1_024
-"""More than the hours of the longest delay. Stake that comes back in the same hour is one entry."""
+"""Withdrawals due in the same hour share one entry, and the longest delay has fewer hours than this."""
 
 
 class LeavingStake(Part, frozen=True):
-    """Stake that is on its way back. It can be slashed until `due_ms`, and is free from then on."""
+    """Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on."""
 
     amount_micro: Micro
     due_ms: Ms
 
 
 class Movement(Part, frozen=True):
-    """Money that came to an account or left it, from its balance or its stake. `why` is a word of
-    `WHY`. `job` and `other`, the account on the other side, may be empty. `count` is the size of
-    a jury, or a number of hours or notes."""
+    """Money that entered or left an account's balance or stake. `why` is a key of `WHY`. `job` and `other`, the
+    counterparty, may be empty. `count` is the size of a jury, or a number of hours or notes."""
 
     amount_micro: Annotated[int, msgspec.Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
     why: Word
@@ -87,11 +86,11 @@ WHY = {
     "hosting": "for keeping service {other}",
     "reward": "your share of the network fee",
 }
-"""The reasons for a movement, and how to say each."""
+"""The reasons for a movement, each with the text that is shown for it."""
 
 
 class Uptime(Part, frozen=True):
-    """What a provider has promised. Of the `hours` with a block since then, it has missed `missed_hours`."""
+    """A provider's promised uptime. It has missed `missed_hours` of the `hours` with a block since its promise."""
 
     promised_per_mille: Count
     hours: Count
@@ -99,17 +98,17 @@ class Uptime(Part, frozen=True):
 
 
 class Earnings(Part, frozen=True):
-    """What the machine with this `name` has earned in all."""
+    """The total earnings of the machine with this `name`."""
 
     name: Word
     earned_micro: Micro
 
 
 class Holdings(Part, frozen=True):
-    """The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
-    comes in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold.
-    `reputation` is the score of its operator. `movements` has the newest first. `machines` are the providers of its
-    operator that have earned most. Its earnings go into notes of `payout_note_micro`, unless that is 0."""
+    """The money of one account. `balance_micro` is free. `lent_micro` of the stake belongs to the treasury. `leaving`
+    lists withdrawals, earliest first, and is not part of `stake_micro`. `channels_micro` is the money in its channels.
+    `reputation` is its operator's score. `movements` has the newest first. `machines` are its operator's providers with
+    the highest earnings. If `payout_note_micro` is not 0, earnings are paid as notes of that amount."""
 
     account: Node
     name: Word
@@ -130,8 +129,8 @@ class Holdings(Part, frozen=True):
 
 
 class AskAccount(Value, frozen=True, tag="ask_account"):
-    """A node asks the ledger for the money of an account. The answer repeats `nonce`. `after` is a
-    transaction of this account: a validator that has not applied it yet stays silent."""
+    """A request for an account's holdings. The response repeats `nonce`. `after` is a transaction of this account: a
+    validator that has not applied it yet does not respond."""
 
     network: Hash
     account: Node
@@ -140,7 +139,7 @@ class AskAccount(Value, frozen=True, tag="ask_account"):
 
 
 class AccountNews(Value, frozen=True, tag="account_news"):
-    """The ledger's answer. `holdings` is missing if there is no such account."""
+    """The response to `AskAccount`. `holdings` is None if there is no such account."""
 
     network: Hash
     nonce: Bytes32
@@ -157,15 +156,15 @@ class MoneyOrder(Value, frozen=True, tag="money_order"):
 
 
 class LeavingView(msgspec.Struct, frozen=True):
-    """Stake that can be slashed until `due_ms`, and is free from then on."""
+    """Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on."""
 
     amount_micro: int
     due_ms: int
 
 
 class MovementView(msgspec.Struct, frozen=True):
-    """Money that came or went. `why` is one word, and `line` says it for people. `job` and `other`, the account on the
-    other side, may be empty."""
+    """Money that entered or left an account. `why` is a short code, and `line` is a readable description. `job` and
+    `other`, the counterparty, may be empty."""
 
     amount_micro: int
     why: str
@@ -176,10 +175,10 @@ class MovementView(msgspec.Struct, frozen=True):
 
 
 class AccountView(msgspec.Struct, frozen=True):
-    """The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving`
-    comes in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is the score of
-    its operator, of 10,000. `movements` has the newest first. `machines` says what the providers of its operator have
-    earned. Its earnings go into notes of `payout_note_micro`, unless that is 0."""
+    """The money of an account. `balance_micro` is free. `lent_micro` of the stake belongs to the treasury. `leaving`
+    lists withdrawals, which are not part of `stake_micro`. `channels_micro` is the money in its channels. `reputation`
+    is its operator's score, out of 10,000. `movements` has the newest first. `machines` has the earnings of its
+    operator's providers. If `payout_note_micro` is not 0, earnings are paid as notes of that amount."""
 
     account: str
     name: str

@@ -1,5 +1,5 @@
-"""Notes: money, or the fact of a result, that its owner can spend without showing which note it is
-(docs/adr/privacy.md)."""
+"""A note is money, or the fact that a result was agreed, in a shielded pool. Its owner can spend it without revealing
+which note it is (docs/adr/privacy.md)."""
 
 from typing import Annotated, Final
 
@@ -14,26 +14,26 @@ from quorate.model.signing.signed_statements import Body
 from quorate.model.units import DIGEST_BYTES, KIB, MIB, Bytes32, Count, Hash, Micro, Ms, Node
 
 NOTE_FEE_MICRO = 1_000
-"""For the place of a note, which the ledger keeps for ever."""
+"""The fee for a note's storage, which the ledger keeps permanently."""
 CROWD_NOTES_MIN, CROWD_ACCOUNTS_MIN = 20, 2
 PAGE_LEAVES = 8_192
 NOTE_FORMAT: Final = "quorate note receipt 1"
-"""The first field of a receipt's file."""
+"""The first field of a note receipt file."""
 
 LeafPage = Annotated[bytes, msgspec.Meta(max_length=PAGE_LEAVES * DIGEST_BYTES)]
 
 
 class NoteKind(Value, frozen=True, tag="note_kind"):
-    """What a note is worth: `amount_micro`, or else the fact of an agreed result of `program`. Each kind has a tree
-    and a crowd of its own."""
+    """What a note is worth: either `amount_micro`, or the fact of an agreed result of `program`. Each kind has its own
+    Merkle tree, and so its own anonymity set."""
 
     amount_micro: Micro
     program: Hash | None
 
 
 class AddNote(Value, frozen=True, tag="add_note"):
-    """Adds `leaf` to the tree of `kind`. The signer pays amount and fee. For a result, `job` is the body of a job of
-    the signer that the ledger has settled. It expires like a transfer."""
+    """Transaction: adds `leaf` to the tree of `kind`. The signer pays the amount and the fee. For a result, `job` is
+    the body of a settled job of the signer. The transaction expires like a transfer."""
 
     network: Hash
     kind: NoteKind
@@ -43,8 +43,8 @@ class AddNote(Value, frozen=True, tag="add_note"):
 
 
 class ShieldPayouts(Value, frozen=True, tag="shield_payouts"):
-    """From now on, the ledger pays the signer's earnings into notes of `amount_micro`, which all have this `leaf`. An
-    amount of 0 ends that. The transaction expires like a transfer; its effect does not."""
+    """Transaction: from now on, the ledger pays the signer's earnings as notes of `amount_micro`, all with this `leaf`.
+    An amount of 0 turns that off. The transaction expires like a transfer; its effect does not."""
 
     first_protocol = 12
     network: Hash
@@ -55,8 +55,8 @@ class ShieldPayouts(Value, frozen=True, tag="shield_payouts"):
 
 
 class NoteAdded(Value, frozen=True, tag="note_added"):
-    """The tree of `kind` now has this `root` over `size` notes, of so many `accounts`. Accounts that a ticket or a note
-    has opened do not count."""
+    """Ledger event: the tree of `kind` now has this `root` and `size` notes, added by `accounts` different accounts.
+    Accounts that were opened with a ticket or a note are not counted."""
 
     network: Hash
     kind: NoteKind
@@ -66,8 +66,8 @@ class NoteAdded(Value, frozen=True, tag="note_added"):
 
 
 class SpendNote(Value, frozen=True, tag="spend_note"):
-    """Gives one of the first `size` notes of `kind` to `receiver`. The `proof` is its only authority. A member signs
-    the transaction, and so answers for the time that a false proof costs."""
+    """Transaction: pays one of the first `size` notes of `kind` to `receiver`. Only `proof` authorises the payment. A
+    member signs the transaction, and so is accountable for the time that checking an invalid proof wastes."""
 
     network: Hash
     kind: NoteKind
@@ -79,7 +79,7 @@ class SpendNote(Value, frozen=True, tag="spend_note"):
 
 
 class NoteSpent(Value, frozen=True, tag="note_spent"):
-    """`receiver` has got one of the `size` notes that so many `accounts` had added."""
+    """Ledger event: `receiver` was paid one of `size` notes, which `accounts` different accounts had added."""
 
     network: Hash
     kind: NoteKind
@@ -91,8 +91,8 @@ class NoteSpent(Value, frozen=True, tag="note_spent"):
 
 
 class AskNotes(Value, frozen=True, tag="ask_notes"):
-    """A node asks the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`,
-    it asks for the event of that spend instead. The answer has the root that the tree had at `size`."""
+    """A request to the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`,
+    it requests the event of that spend instead. The response has the root that the tree had at `size`."""
 
     network: Hash
     kind: NoteKind
@@ -103,7 +103,7 @@ class AskNotes(Value, frozen=True, tag="ask_notes"):
 
 
 class NoteNews(Value, frozen=True, tag="note_news"):
-    """The bytes of the `event`, empty if there is none, and a page of `leaves`. The proof arrives as `Proven`."""
+    """The response to `AskNotes`: the encoded `event`, if any, and a page of `leaves`. A `Proven` proves the event."""
 
     network: Hash
     nonce: Bytes32
@@ -120,8 +120,8 @@ class NoteQuestion(Value, frozen=True, tag="note_question"):
 
 
 class NotePage(Value, frozen=True, tag="note_page"):
-    """The newest event of a tree, if it has one, and a page of its `leaves`. `node` is who answers, and `puzzle_bits`
-    the difficulty of its puzzle for a spend. It `lets_in` a fresh identity that a note pays, or not."""
+    """The newest event of a tree, if any, and a page of its `leaves`. `node` is the responding node, and `puzzle_bits`
+    is the proof of work that it requires for a spend. `lets_in` is whether it accepts a new identity paid by a note."""
 
     size_max = 32 * MIB
     node: Node
@@ -132,8 +132,8 @@ class NotePage(Value, frozen=True, tag="note_page"):
 
 
 class NoteSpending(Value, frozen=True, tag="note_spending"):
-    """A spend for the node to sign, with the solution of its puzzle. A fresh receiver brings its `registration`, and
-    can then sign in."""
+    """A spend for the node to sign, with the `solution` of its proof of work. A new receiver includes its
+    `registration`, and can then sign in."""
 
     size_max = 512 * KIB
     spend: SpendNote
@@ -142,7 +142,7 @@ class NoteSpending(Value, frozen=True, tag="note_spending"):
 
 
 class NoteReceipt(Value, frozen=True, tag="note_receipt"):
-    """A `note_spent` in the log of the network with this `genesis`."""
+    """The proof of a `note_spent` event in the log of the network with this `genesis`."""
 
     size_max = 16 * MIB
     genesis: Genesis

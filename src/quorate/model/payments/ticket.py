@@ -1,4 +1,5 @@
-"""Tickets pay without a name: an account buys one blindly, and a fresh identity redeems it (docs/adr/privacy.md)."""
+"""Tickets pay anonymously: an account buys a blindly signed ticket, and a new identity redeems it
+(docs/adr/privacy.md)."""
 
 from typing import Annotated
 
@@ -12,13 +13,13 @@ from quorate.model.units import DAY_MS, KIB, MIB, Bytes32, Count, Hash, Micro, M
 from quorate.model.validators import Handovers
 
 EPOCH_MS = 7 * DAY_MS
-"""A key sells tickets in one epoch. They can be redeemed until the end of the next."""
+"""A key signs tickets during one epoch. They can be redeemed until the end of the next epoch."""
 AMOUNTS_MICRO = (1_000_000, 10_000_000, 100_000_000)
-"""There are few, because each amount has a crowd of its own."""
+"""There are few amounts, because each amount has its own anonymity set."""
 MODULUS_BYTES = 256
 PUZZLE_BITS_MAX = 28
 ANONYMOUS = "anonymous"
-"""The role of an account that began with a ticket or a note."""
+"""The role of an account that was opened with a ticket or a note."""
 
 RsaNumber = Annotated[bytes, msgspec.Meta(min_length=MODULUS_BYTES, max_length=MODULUS_BYTES)]
 PuzzleBits = Annotated[int, msgspec.Meta(ge=0, le=PUZZLE_BITS_MAX)]
@@ -31,8 +32,8 @@ def valid_until_ms(epoch: int) -> int:
 
 class TicketKey(Value, frozen=True, tag="ticket_key"):
     """The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
-    ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
-    The digest of this value names the key."""
+    ledger accepts only one such key. `sealed_prime` is encrypted for that node, so that it can recover the private key
+    if it loses its store. The digest of this value is the key's id."""
 
     network: Hash
     issuer: Node
@@ -43,8 +44,8 @@ class TicketKey(Value, frozen=True, tag="ticket_key"):
 
 
 class BuyTicket(Value, frozen=True, tag="buy_ticket"):
-    """Pays the amount of `key` for a signature of `blinded`. It expires like a transfer. The money comes back with the
-    end of the key if the issuer has not signed."""
+    """Transaction: pays the amount of `key` for a signature of `blinded`. It expires like a transfer. If the issuer
+    never signs, the money is refunded when the key expires."""
 
     network: Hash
     key: Hash
@@ -54,7 +55,7 @@ class BuyTicket(Value, frozen=True, tag="buy_ticket"):
 
 
 class SignTicket(Value, frozen=True, tag="sign_ticket"):
-    """The issuer's answer to the `buy_ticket` of `buyer` with the digest `purchase`. The ledger checks it."""
+    """The issuer's blind signature for `buyer`'s `buy_ticket` with the digest `purchase`. The ledger verifies it."""
 
     network: Hash
     buyer: Node
@@ -63,8 +64,8 @@ class SignTicket(Value, frozen=True, tag="sign_ticket"):
 
 
 class RedeemTicket(Value, frozen=True, tag="redeem_ticket"):
-    """Pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's own id, so the
-    ticket is worth nothing to anybody else. `nonce` tells a second redemption from a copy of the first."""
+    """Transaction: pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's id, so
+    nobody else can use the ticket. `nonce` distinguishes a second redemption from a copy of the first."""
 
     network: Hash
     key: Hash
@@ -75,8 +76,8 @@ class RedeemTicket(Value, frozen=True, tag="redeem_ticket"):
 
 
 class TicketsSold(Value, frozen=True, tag="tickets_sold"):
-    """An event for each new key and each signed ticket. So many tickets were `sold` under `key`, to so many `buyers`.
-    Accounts that have redeemed a ticket do not count as buyers."""
+    """Ledger event for each new key and each signed ticket: `sold` tickets have been sold under `key`, to `buyers`
+    different accounts. Accounts that have redeemed a ticket do not count as buyers."""
 
     key: TicketKey
     sold: Count
@@ -84,8 +85,8 @@ class TicketsSold(Value, frozen=True, tag="tickets_sold"):
 
 
 class AskTickets(Value, frozen=True, tag="ask_tickets"):
-    """A node asks the ledger for its own valid keys. The answer repeats `nonce`. `after` is a transaction of
-    this node: a validator that has not applied it yet stays silent."""
+    """A node's request to the ledger for its own valid ticket keys. The response repeats `nonce`. `after` is a
+    transaction of this node: a validator that has not applied it yet does not respond."""
 
     network: Hash
     after: Hash | None
@@ -93,7 +94,7 @@ class AskTickets(Value, frozen=True, tag="ask_tickets"):
 
 
 class TicketNews(Value, frozen=True, tag="ticket_news"):
-    """The newest event of each key. Their proofs arrive as `Proven`."""
+    """The response to `AskTickets`: the newest event of each key. Their proofs arrive as `Proven`."""
 
     network: Hash
     nonce: Bytes32
@@ -101,8 +102,8 @@ class TicketNews(Value, frozen=True, tag="ticket_news"):
 
 
 class TicketSales(Value, frozen=True, tag="ticket_sales"):
-    """The valid keys of a node, each as its newest `tickets_sold` with all that proves it. `puzzle_bits` is the
-    difficulty of the puzzle for a redemption."""
+    """The valid ticket keys of a node, each as its newest `tickets_sold` event with the proof. `puzzle_bits` is the
+    difficulty of the proof of work that a redemption requires."""
 
     size_max = 32 * MIB
     issuer: Node
@@ -113,8 +114,7 @@ class TicketSales(Value, frozen=True, tag="ticket_sales"):
 
 
 class Redemption(Value, frozen=True, tag="redemption"):
-    """A fresh identity brings its `register` and its `redeem_ticket` under one stamp, and the solution of its
-    puzzle."""
+    """A new identity's `register` and `redeem_ticket` transactions, under one batch signature, with a proof of work."""
 
     size_max = 128 * KIB
     registration: Signed
@@ -131,8 +131,8 @@ class TicketAmount(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class TicketTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it
-    has sold stay good. If it `takes_notes`, it lets in everybody who pays with a note."""
+    """Whether a node `sells` tickets; tickets already sold stay valid. Its proof of work takes about 2^`puzzle_bits`
+    tries. With `takes_notes`, it accepts anyone who pays with a note."""
 
     sells: bool = True
     puzzle_bits: PuzzleBits = 12

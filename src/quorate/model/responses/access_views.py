@@ -16,8 +16,8 @@ NEWCOMER_MICRO = 500_000_000
 
 
 class Quotas(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a tenant may use. Days are those of UTC. Without `spend_day_micro`, only the credits of its people limit
-    it. `rate` is in points a second, for each person and token; reading a status takes one."""
+    """What a tenant may use. Days are in UTC. Without `spend_day_micro`, only its users' credits limit spending. `rate`
+    is in points per second, for each person and token; reading a status costs one point."""
 
     jobs_open: Small = 1_000
     spend_day_micro: Count | None = None
@@ -27,7 +27,7 @@ class Quotas(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class QuotaUse(msgspec.Struct, frozen=True):
-    """What a tenant uses. Until a job is settled, it counts with its highest price."""
+    """What a tenant currently uses. Until a job is settled, it counts with its highest possible price."""
 
     jobs_open: Small = 0
     spend_day_micro: int = 0
@@ -36,7 +36,7 @@ class QuotaUse(msgspec.Struct, frozen=True):
 
 
 class TenantOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A tenant with its terms. Each newcomer who may submit gets `credits_micro` from the tenant's pool."""
+    """A request to set up a tenant. Each new user who may submit jobs gets `credits_micro` from the tenant's pool."""
 
     name: Word
     quotas: Quotas = Quotas()
@@ -44,15 +44,15 @@ class TenantOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PersonView(msgspec.Struct, frozen=True):
-    """A key with its role. The node knows nothing else of a person."""
+    """A user's account and role. The node stores nothing else about a person."""
 
     account: str
     role: RoleName
 
 
 class TenantView(msgspec.Struct, frozen=True):
-    """A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`.
-    After a restore it is `paused`: its people cannot sign in."""
+    """A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`. After
+    a restore from backup it is `paused`: its users cannot sign in."""
 
     name: str
     quotas: Quotas
@@ -74,7 +74,7 @@ class TenantInvitationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=T
 
 
 class TenantInvitation(msgspec.Struct, frozen=True):
-    """`invitation` is the secret line for `quorate tenant join`. It leads to the door at `url`."""
+    """An invitation to a tenant. `invitation` is the secret text for `quorate tenant join`; the API is at `url`."""
 
     invitation: str
     tenant: str
@@ -85,7 +85,7 @@ class TenantInvitation(msgspec.Struct, frozen=True):
 
 
 class SessionView(msgspec.Struct, frozen=True):
-    """A session. Send `token` as a bearer until `expires_ms`, or until the node restarts."""
+    """A session. Send `token` as a bearer token until `expires_ms`, or until the node restarts."""
 
     token: str
     expires_ms: int
@@ -94,7 +94,7 @@ class SessionView(msgspec.Struct, frozen=True):
 
 
 class CallerView(msgspec.Struct, frozen=True):
-    """Whom the node takes the caller for. Only a person has a `role`, and only a tenant has `quotas`."""
+    """The caller as the node has authenticated it. Only a person has a `role`, and only a tenant has `quotas`."""
 
     tenant: str
     name: str
@@ -106,7 +106,7 @@ class CallerView(msgspec.Struct, frozen=True):
 
 
 class TokenOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Without a `tenant`, a token belongs to that of the caller. The owner has none: that token sees all tenants."""
+    """A request for a token. `tenant` defaults to the caller's; for the node's owner, the default is all tenants."""
 
     name: Word
     scopes: Annotated[tuple[Word, ...], msgspec.Meta(max_length=16)]
@@ -131,7 +131,7 @@ class NewToken(TokenView, frozen=True):
 
 
 class AccessLine(msgspec.Struct, frozen=True):
-    """One call of a verb. `about` names what it asked for. `outcome` is ok, or the name of the error."""
+    """One API call. `verb` is the endpoint, and `about` is its subject. `outcome` is ok, or the name of the error."""
 
     time_ms: int
     tenant: str
@@ -143,8 +143,8 @@ class AccessLine(msgspec.Struct, frozen=True):
 
 
 class AccessPage(msgspec.Struct, frozen=True):
-    """Lines of the access log, newest first. Unless `before` is 0, ask with it for older ones, also after an empty
-    page."""
+    """Lines of the access log, newest first. Unless `before` is 0, pass it to get older lines, even if this page is
+    empty."""
 
     lines: tuple[AccessLine, ...]
     before: int

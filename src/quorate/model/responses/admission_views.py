@@ -10,29 +10,28 @@ USUAL_MINUTES = 15
 MINUTES_MAX = 366 * 24 * 60
 MACHINES_MAX = 4096
 EACH_MACHINE = "*"
-"""As the operator of an `InvitationOrder`: every machine that joins becomes an operator of its own."""
+"""The `operator` of an `InvitationOrder` that makes every joining machine its own operator."""
 MemberState = Literal["this node", "reachable", "drained", "recovering", "left", "unreachable", "removed"]
 InvitationState = Literal["open", "used", "expired", "revoked"]
 
 
 def shown_role(ledger_role: str) -> str:
-    """The role of a machine in the word of `--role`."""
+    """Return a ledger role as the option `--role` names it."""
     return "requester" if ledger_role == "node" else ledger_role
 
 
 def name_separate_operators(invitation_id: str) -> str:
-    """Return what an invitation for separate operators stores as its operator.
-
-    The id follows from the secret, so nobody can choose this name for another invitation. Release 0.3.0 reads it as the
-    name of a single operator, which gives fewer votes, and never more.
-    """
+    """Return the operator name that an invitation for separate operators stores. The id is derived from the secret, so
+    nobody can choose this name for another invitation. Release 0.3.0 reads it as the name of a single operator, which
+    is safe because it gives fewer votes."""
     return f"separate-{invitation_id}"
 
 
 class InvitationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Without an `operator`, the invitation gets a new one. Without a `neighbourhood`, an operator keeps what it
-    has, or is its own. `role` is provider, requester or validator; without it, a newcomer chooses one of the first
-    two. With the operator `*`, each machine becomes its own operator, so whoever has the code gets several votes."""
+    """A request for an invitation. Without an `operator`, a new one is created; with `*`, each machine becomes its own
+    operator, so whoever has the code gets several votes. `neighbourhood` defaults to the operator's existing one, or to
+    the operator itself. `role` is provider, requester or validator; if empty, the invitee picks one of the first
+    two."""
 
     operator: str = ""
     neighbourhood: str = ""
@@ -42,15 +41,15 @@ class InvitationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _Approvals(msgspec.Struct, frozen=True, kw_only=True):
-    """Only keywords, so that the released fields keep their places."""
+    """Fields of a later release. They are keyword-only, so that the older fields keep their positions."""
 
     proposal: Small = 0
     lacking: Small = 0
 
 
 class InvitationView(_Approvals, frozen=True):
-    """An invitation without its secret. `used` of its `machines` have joined. It admits nobody while its
-    `proposal` is `lacking` approvals of governors. Both are 0 if it has none."""
+    """An invitation without its secret. `used` of its `machines` have joined. It admits nobody while `lacking`
+    governors still have to approve the proposal with the number `proposal`. Both are 0 if there is no proposal."""
 
     id: str
     state: InvitationState
@@ -63,7 +62,7 @@ class InvitationView(_Approvals, frozen=True):
 
 
 class NewInvitation(InvitationView, frozen=True):
-    """`line` is what a newcomer pastes. It has the secret, which the node does not keep."""
+    """A new invitation. The invitee pastes `line`, which contains the secret. The node does not store the secret."""
 
     line: str
 
@@ -72,8 +71,8 @@ class NewInvitation(InvitationView, frozen=True):
 
 
 class MemberView(msgspec.Struct, frozen=True):
-    """A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`.
-    `drained`, `recovering` and `left` are the member's own word."""
+    """A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. The member
+    itself reports the states `drained`, `recovering` and `left`."""
 
     id: str
     name: str
@@ -85,15 +84,15 @@ class MemberView(msgspec.Struct, frozen=True):
 
 
 class RemovalOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
-    and could come back with new keys. So that invitation is revoked, except with `keep_invitation`."""
+    """A request to remove the member `node`: its name, or at least eight digits of its id. Its invitation is revoked
+    too, unless `keep_invitation` is set, because the member could use the secret to rejoin with new keys."""
 
     node: str
     keep_invitation: bool = False
 
 
 class RemovalView(msgspec.Struct, frozen=True):
-    """`revoked` is the id of the invitation that was revoked with the member, if one was."""
+    """A removed member. `revoked` is the id of the invitation that was revoked with it, if any."""
 
     id: str
     name: str

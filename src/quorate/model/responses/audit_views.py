@@ -26,8 +26,8 @@ EntryKind = Literal[
 
 
 class LogView(msgspec.Struct, frozen=True):
-    """`key` verifies the checkpoints. The ledger has dated the first `anchored` entries, the last of them at
-    `anchored_ms`."""
+    """The state of an audit log. `key` verifies its checkpoints. The ledger has timestamped the first `anchored`
+    entries, most recently at `anchored_ms`."""
 
     origin: str
     key: str
@@ -40,8 +40,8 @@ class LogView(msgspec.Struct, frozen=True):
 
 
 class FoundEntry(msgspec.Struct, frozen=True):
-    """`text` is the entry itself, one line of JSON. `line` says it in words. The ledger has dated the entry at
-    `anchored_ms`, in the block `anchor_height`; both are 0 until then."""
+    """The log entry at position `place`. `text` is its line of JSON, and `line` is a readable description. The ledger
+    timestamped it at `anchored_ms`, in the block `anchor_height`; both are 0 until then."""
 
     place: int
     kind: str
@@ -56,14 +56,14 @@ class FoundEntry(msgspec.Struct, frozen=True):
 
 
 class FoundEntries(msgspec.Struct, frozen=True):
-    """The newest of `total` entries that fit, in the order of the log."""
+    """The newest of the `total` matching entries, in the order of the log."""
 
     entries: tuple[FoundEntry, ...]
     total: int
 
 
 class IndexView(msgspec.Struct, frozen=True):
-    """`digest` covers every row of the index. `digest_before` is empty if the old index could not be read."""
+    """A rebuilt index of the log. `digest` covers every row. `digest_before` is empty if the old one was unreadable."""
 
     entries: int
     digest: str
@@ -74,8 +74,8 @@ LineageRole = Literal["clause", "trigger", "decision", "code", "input", "run", "
 
 
 class LineageLink(msgspec.Struct, frozen=True):
-    """One thing that a case has used or made. `id` is the digest of a file, the id of a job, or the place of an entry.
-    `parents` are the ids of what it comes from. `place` is that of the entry that records it."""
+    """One thing that a case has used or produced. `id` is a file's digest, a job's id, or an entry's position.
+    `parents` are the ids of its sources. `place` is the position of the log entry that records it."""
 
     role: LineageRole
     step: str
@@ -95,8 +95,8 @@ class CaseLineage(msgspec.Struct, frozen=True):
 
 
 class LogReport(msgspec.Struct, frozen=True):
-    """What the check of the whole log has found. It lists at most 100 of the `faults`. `deleted` files have an entry
-    that says so. No entry and no clause names the `unnamed` files: a crash leaves such files behind."""
+    """The result of checking the whole log. `findings` lists at most 100 of the `faults` errors. `deleted` counts files
+    whose deletion is logged. No entry or clause refers to the `unnamed` files, which a crash can leave behind."""
 
     entries: int
     cases: int
@@ -109,7 +109,7 @@ class LogReport(msgspec.Struct, frozen=True):
 
 
 class DeletionOrder(msgspec.Struct, frozen=True):
-    """Names one `file`, or a `case` with all its private files. `reason` goes into the public log."""
+    """A request to delete one `file`, or all private files of a `case`. `reason` goes into the public log."""
 
     file: Annotated[str, msgspec.Meta(max_length=64)]
     case: Annotated[str, msgspec.Meta(max_length=64)]
@@ -117,14 +117,14 @@ class DeletionOrder(msgspec.Struct, frozen=True):
 
 
 class Deletions(msgspec.Struct, frozen=True):
-    """`shared` files stay, because a standing clause or another case needs them."""
+    """The result of a deletion. `shared` files were kept, because an active clause or another case needs them."""
 
     deleted: tuple[str, ...]
     shared: tuple[str, ...]
 
 
 class RerunOrder(msgspec.Struct, frozen=True):
-    """An empty `step` is the last verified one, and `attempt` 0 the newest. The same `key` finds the same job."""
+    """A request to rerun a step, by default the last verified step of the newest attempt. `key` makes it idempotent."""
 
     case: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")]
     step: Annotated[str, msgspec.Meta(max_length=64)]
@@ -133,8 +133,8 @@ class RerunOrder(msgspec.Struct, frozen=True):
 
 
 class RerunView(msgspec.Struct, frozen=True):
-    """`digest` is the SHA-256 of the output of both runs. It is empty while `job` still runs: ask again with the same
-    key. `job` is empty for a run on this machine."""
+    """The result of a rerun. `digest` is the SHA-256 of the output of both runs. While `job` still runs it is empty:
+    repeat the request with the same key. `job` is empty for a run on this machine."""
 
     case: str
     attempt: int

@@ -15,7 +15,7 @@ CASE_GOES_ON = ("waiting", "open", "owed")
 
 
 class AgentView(msgspec.Struct, frozen=True):
-    """`owner` is the account that pays for the steps. `entries` is the size of the log."""
+    """An agent's status. `owner` is the account that pays for the steps. `entries` is the size of the audit log."""
 
     name: str
     owner: str
@@ -35,8 +35,8 @@ class TextOrder(Value, frozen=True, tag="text_order"):
 
 
 class TextView(msgspec.Struct, frozen=True):
-    """A published text. `digest` is the SHA-256 of `text`. `signers` of its `authorities` have signed, and `needed`
-    had to. `waits_for` says what starts the cases of a clause. A list leaves `text` empty."""
+    """A published clause, policy or order. `digest` is the SHA-256 of `text`, which is empty in lists. `signers` are
+    the `authorities` that have signed; `needed` signatures were required. `waits_for` describes a clause's trigger."""
 
     kind: TextKind
     name: str
@@ -57,8 +57,8 @@ class TextList(msgspec.Struct, frozen=True):
 
 
 class EventEffect(msgspec.Struct, frozen=True):
-    """What an event has done under one clause. `reading` is what its condition has compared. `case` is empty if the
-    condition was not met."""
+    """The effect of an event under one clause. `reading` is the value that the clause's condition compared. `case` is
+    empty if the condition was not met."""
 
     clause: str
     outcome: Literal["started", "known", "not met"]
@@ -74,9 +74,9 @@ class EventAnswer(msgspec.Struct, frozen=True):
 
 
 class CaseLine(msgspec.Struct, frozen=True):
-    """One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and
-    `how` says who stands behind it. A line that is not `final` will still change. Only a step that is
-    `verified` has a finding."""
+    """One line of a case's history: its trigger, a policy decision, a step or a payment. `what` is the result, and
+    `how` describes who vouches for it. A line that is not `final` will still change. A step has a result only if it is
+    `verified`."""
 
     kind: Literal["trigger", "policy", "step", "payment", "late", "objection", "rewind"]
     name: str
@@ -89,10 +89,9 @@ class CaseLine(msgspec.Struct, frozen=True):
 
 
 class CaseView(msgspec.Struct, frozen=True):
-    """One event under one clause. `short` is the shortest beginning of its id that names only this case.
-    `clause` is name@version. `step` is the one in progress, or the last one. `changes`
-    grows with each change. `entries` are the indexes of its entries in the log. A list leaves `lines` and `entries`
-    empty."""
+    """One run of a clause for one event. `short` is the shortest unique prefix of the case's id. `clause` is
+    name@version. `step` is the current or last step. `changes` increases with each change. `entries` are the indexes of
+    the case's entries in the log. In a list of cases, `lines` and `entries` are empty."""
 
     case: str
     short: str
@@ -118,20 +117,20 @@ class CaseView(msgspec.Struct, frozen=True):
 
 
 class CaseList(msgspec.Struct, frozen=True):
-    """Cases that owe money come first, then the newest. `more` says that the limit has left some out."""
+    """A list of cases: first those that owe money, then the newest. `more` means that the limit cut the list short."""
 
     cases: tuple[CaseView, ...]
     more: bool
 
 
 class TakeoverOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`case` is the one that has failed."""
+    """A request to start the event of the failed `case` again, under the current version of its clause."""
 
     case: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")]
 
 
 class RewindOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`attempt` is the one that the caller has seen, so that a repeated order does not rewind twice."""
+    """A request to rewind a case to `step`. It names the current `attempt`, so that a retry does not rewind twice."""
 
     case: str
     attempt: Small

@@ -11,8 +11,8 @@ _Text = Annotated[str, msgspec.Meta(max_length=4096)]
 
 
 class CredentialOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The `subject` of a node or a person is its did:quorate. That of any other kind is `urn:sha256:` and the digest of
-    its file."""
+    """A request to issue a credential. The `subject` of a node or a person is its did:quorate. For any other kind it is
+    `urn:sha256:` followed by the digest of the file."""
 
     kind: CredentialKind
     subject: _Text
@@ -21,21 +21,21 @@ class CredentialOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PresentationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`credential` is an id, or the beginning of it. The presentation shows these `claims` and no others."""
+    """A request for a presentation that shows only these `claims`. `credential` is an id or a prefix of it."""
 
     credential: _Text
     claims: Annotated[tuple[_Text, ...], msgspec.Meta(max_length=16)]
 
 
 class StatusOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`valid` lifts a suspension. Nothing lifts a revocation."""
+    """A request to set a credential's status. `valid` lifts a suspension. A revocation is permanent."""
 
     credential: _Text
     status: CredentialStatus
 
 
 class CredentialCheck(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`presentation` is the text itself. Only the `issuers` count. An `at_ms` of 0 means now."""
+    """A request to verify the text `presentation`, trusting only `issuers`. An `at_ms` of 0 means now."""
 
     presentation: _Text
     issuers: Annotated[tuple[_Text, ...], msgspec.Meta(min_length=1, max_length=64)]
@@ -43,7 +43,7 @@ class CredentialCheck(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class CredentialView(msgspec.Struct, frozen=True):
-    """`text` is the SD-JWT with exactly these `claims`. `fault` says why it does not hold, and is empty if it does."""
+    """A credential. `text` is the SD-JWT with exactly these `claims`. `fault` is why it is invalid, or empty."""
 
     id: str
     kind: str
@@ -69,6 +69,6 @@ class IssuerPapers(msgspec.Struct, frozen=True):
 
 
 class CredentialFile(msgspec.Struct, frozen=True):
-    """Says what a file was: a credential, a status list or a DID document."""
+    """The response to adding a file. `added` describes it: a credential, a status list or a DID document."""
 
     added: str

@@ -15,7 +15,7 @@ ProposalState = Literal["waiting", "approved", "done", "withdrawn"]
 
 
 class GovernorView(msgspec.Struct, frozen=True):
-    """`address` is where it admits newcomers. It is empty if the ledger knows none."""
+    """A governor. `address` is its admission endpoint, or empty if the ledger has none."""
 
     id: str
     name: str
@@ -24,8 +24,8 @@ class GovernorView(msgspec.Struct, frozen=True):
 
 
 class ProposalView(msgspec.Struct, frozen=True):
-    """`motion` says in words what is proposed. An invitation or an upgrade is `approved` until it has been used.
-    `lacking` further governors must approve."""
+    """A proposal. `motion` describes it in words, and `lacking` more governors must approve it. An invitation or an
+    upgrade stays in the state `approved` until it has been used."""
 
     number: Small
     motion: str
@@ -36,7 +36,7 @@ class ProposalView(msgspec.Struct, frozen=True):
 
 
 class GovernorsView(msgspec.Struct, frozen=True):
-    """`threshold` of the `governors` decide. `treasury` is the id to which anybody can send credits."""
+    """The governors, of which `threshold` must approve a decision. Anyone can send credits to the id `treasury`."""
 
     governors: tuple[GovernorView, ...]
     threshold: Small
@@ -46,21 +46,21 @@ class GovernorsView(msgspec.Struct, frozen=True):
 
 
 class AppointmentOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`members` are names or ids, one for each organisation. Without a `threshold`, more than half of them decide."""
+    """A request for new governors: one name or id per organisation. `threshold` defaults to more than half of them."""
 
     members: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=GOVERNORS_MAX)]
     threshold: Small | None = None
 
 
 class ApprovalOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`proposal` is a number from the list of proposals."""
+    """A request to approve the proposal with this number, or to `withdraw` the approval."""
 
     proposal: Small
     withdraw: bool = False
 
 
 class TreasuryOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`to` is the name or the id of an account."""
+    """A request for a payment from the treasury. `to` is the name or the id of an account."""
 
     to: str
     amount_micro: Micro

@@ -11,8 +11,8 @@ REGIONS_STATED = "Regions are stated by the providers, not proven. Answer times 
 
 
 class MarketFilter(NamedTuple):
-    """An offer must have `kind`, `function` and all `tiers`, and be in one of the `regions`. What is empty asks for
-    nothing. An auction must pay up to `pays_micro` for a run."""
+    """A filter for the market. An offer must have `kind`, `function` and all `tiers`, and be in one of the `regions`.
+    An empty field matches everything. An auction's price limit for a run must be at least `pays_micro`."""
 
     kind: str
     function: str
@@ -22,8 +22,8 @@ class MarketFilter(NamedTuple):
 
 
 class MarketOffer(msgspec.Struct, frozen=True, kw_only=True):
-    """One provider. The prices are those of the function that was asked for, or else of a program. `answer_ms` is
-    missing if it has not answered a question of this node. It is `confirmed` if the ledger has listed the offer."""
+    """One provider's offer, with the prices of the requested function, or else of programs. `answer_ms` is its response
+    time, or None if it has never responded to this node. `confirmed` means that the ledger lists the offer."""
 
     node: str
     name: str
@@ -40,7 +40,7 @@ class MarketOffer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MedianPrice(msgspec.Struct, frozen=True, kw_only=True):
-    """How many sell a kind of program, a function or a privacy tier, and the median of each of their prices."""
+    """How many providers sell a kind of program, a function or a privacy tier, and the median of each price."""
 
     what: str
     providers: Small
@@ -64,7 +64,7 @@ class OpenAuction(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MarketView(msgspec.Struct, frozen=True, kw_only=True):
-    """What the node has found. It `is_sample` if the network may have more such offers than the node looks for."""
+    """What the node has found. `is_sample` means that the network may have more matching offers than were fetched."""
 
     offers: tuple[MarketOffer, ...]
     medians: tuple[MedianPrice, ...]
