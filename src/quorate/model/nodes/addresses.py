@@ -35,14 +35,14 @@ class NodeAddress(NamedTuple):
 def parse_endpoint(text: str, field: str) -> NodeAddress:
     """Parse HOST:PORT, or raise InvalidField. A host name is not resolved."""
     match = _FORM.fullmatch(text.lower())
-    host = _host(match) if match else None
+    host = _normalize_host(match) if match else None
     if match is None or host is None or not 1 <= int(match["port"]) <= PORT_MAX:
         fix = "write it like 10.0.0.1:7700, [fd00::1]:7700 or host.example:7700"
         raise InvalidField(f"{text[:80]!r} is not a valid address", field=field, limit="HOST:1 to HOST:65535", fix=fix)
     return NodeAddress(host, int(match["port"]))
 
 
-def _host(match: re.Match[str]) -> str | None:
+def _normalize_host(match: re.Match[str]) -> str | None:
     try:
         if match["six"]:
             return str(ipaddress.IPv6Address(match["six"]))
