@@ -1,4 +1,4 @@
-"""The rows of one service in the node's store. All but the record are sealed under the key of the service."""
+"""The rows of one service in the node's store. All but the record are encrypted with the service's key."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ OWN, ENTRY, NAME, UNSENT, PIECE, PIECE_NAME = SEALED_KINDS = (
     "service_piece",
     "service_piece_name",
 )
-"""A piece has a second, empty row, so that a sweep does not have to read it."""
+"""Each chunk (`PIECE`) also has an empty `PIECE_NAME` row, so that garbage collection need not read its content."""
 SCAN_ROWS = 256
 
 
 class ServiceRows:
-    """A row is written with the next save of the node, and can be read at once."""
+    """A service's rows. A write is visible at once, and reaches the disk with the node's next save."""
 
     def __init__(self, rows: SideRows, service: Digest, key: ServiceKey) -> None:
         self.key = key
@@ -39,7 +39,7 @@ class ServiceRows:
         return self._rows.load(kind, self._service + name) is not None
 
     def load(self, kind: str, name: bytes) -> bytes | None:
-        """A damaged row counts as missing, since other members have its content."""
+        """Return a row's decrypted value. A damaged row counts as missing, since other members have its content."""
         sealed = self._rows.load(kind, self._service + name)
         try:
             return self.key.open(kind.encode() + name, sealed) if sealed else sealed

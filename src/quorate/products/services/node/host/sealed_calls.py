@@ -1,4 +1,4 @@
-"""Answers the sealed calls of the owner and of other members."""
+"""Handles the encrypted calls that a member receives from the service's owner and from other members."""
 
 from __future__ import annotations
 
@@ -46,13 +46,13 @@ from quorate.products.services.rules.trial import Trial
 
 Q = TypeVar("Q", bound=Value)
 CALLS_MAX = 16
-"""The most calls of one node that are being answered."""
+"""The most calls from one node that are handled concurrently."""
 ORDER_S = 120
 TRIAL_POLL_S = 5
 
 
 class SealedQuestions:
-    """`add` names the answer to a kind of question. An answer may raise a QuorateError: the caller gets its text."""
+    """Dispatches calls to the handlers registered with `add`. If one raises QuorateError, the caller gets its text."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -73,7 +73,7 @@ class SealedQuestions:
         self._answers[type_tag(kind)] = kind, answer, for_members
 
     def called(self, hosted: HostedService, sender: NodeId, call: SealedCall) -> None:
-        """A call that is repeated while its answer is under way is answered once."""
+        """Start handling a call, unless it is already in progress or the sender has too many calls in progress."""
         under_way = self._under_way
         if (sender, call.nonce) not in under_way and sum(caller == sender for caller, _ in under_way) < CALLS_MAX:
             body = question_in(hosted.key, call)
@@ -93,7 +93,7 @@ class SealedQuestions:
         self._node.put(lambda turn: turn.send(sender, sealed_reply(hosted.key, call, said), after_save=False))
 
     def _require_permit(self, hosted: HostedService, sender: NodeId, call: SealedCall) -> None:
-        """A former member still has the key, and so has whoever stole the owner's old device."""
+        """Require the owner's permit. The key is not enough: former members and stolen devices have it too."""
         node, permit = self._node, call.permit
         is_valid = permit is not None and permit.node == sender and permit.expires_ms > node.ports.clock.now_ms()
         if permit is None or not is_valid or not is_owners_permit(hosted.record, node.network, permit):
@@ -115,13 +115,13 @@ class SealedQuestions:
         if release.kind == "site":
             return PiecesLacking(())
         allowance = self._node.part(OrganisationCaps).allowance(COMPILING, hosted.record.owner)
-        async with turn_of(allowance):  # a repeated call waits for the same compilation, which must count once
+        async with turn_of(allowance):  # a retry waits for the same compilation, which must be charged once
             with charged(allowance):
                 fault = runner.lacks(release) or await runner.trial(release, chunks)
         return sentence(422, NO_START + fault) if fault else PiecesLacking(())
 
     async def _trial(self, hosted: HostedService, ask: AskTrial) -> TrialShown | CallDeclined:
-        """A trial can outlast many calls. A service has one at a time, and a newer one ends it."""
+        """Start or poll a trial run. A service has one at a time, and a new one cancels the previous one."""
         _require_running(hosted)
         replica, hosted.used_ms = hosted.replica, self._node.now()
         if replica.trial is None or replica.trial.ask != ask:
@@ -191,8 +191,7 @@ async def _pieces(hosted: HostedService, ask: AskPieces) -> PiecesGiven:
 
 
 async def attested(node: Node, hosted: HostedService, ask: AskAttested) -> AnswerAttested:
-    """Signs an answer from the history, which has only agreed entries, with the member's identity. Receipts need that,
-    because the keys of seats are not post-quantum."""
+    """Sign an agreed outcome with the member's identity key. Receipts need that: slot keys are not post-quantum."""
     if (entry := hosted.history.entry_of(ask.number)) is None:
         raise NotServing(f"this member of the service does not have message {ask.number} yet", field="number")
     answered, head = node.envelope_codec.sign([entry.outcomes[ask.number - entry.slot.number].answered, entry.head])

@@ -1,5 +1,4 @@
-"""The service host, a provider's plugin: it joins the services that the ledger names it for, gets their keys,
-dispatches messages to them, and removes those that it has left."""
+"""The provider plugin that hosts services: it joins them, gets their keys, dispatches their messages, and leaves."""
 
 from __future__ import annotations
 
@@ -59,9 +58,9 @@ from quorate.products.services.runtime.workers import app_runners
 
 ASK_KEY_S = 1.0
 ASK_LEDGER_S = 120
-"""The ledger tells each change only once."""
+"""How often the ledger is polled. It announces each change only once, and that event may be lost."""
 HANDING_OVER_S = 600
-"""So long a former member keeps a service, since only it may have the slot that comes next."""
+"""How long a former member keeps a service, since it may be the only one that has the next slot."""
 
 _ROW = ("service", b"lost terms")
 
@@ -83,7 +82,7 @@ def service_host(local: LocalWorkers, node: Node) -> ServiceHost | None:
 
 
 class ServiceHost(ProviderPlugin):
-    """`services` are those whose key is here. The `listeners` get their entries (see `HostContext`)."""
+    """Hosts `services`, the services whose key this node has. `listeners` get their entries (see `HostContext`)."""
 
     def __init__(self, node: Node, seal_key: SealKey, runner: MakeRunner, prices: Sequence[int]) -> None:
         self.node = node
@@ -148,7 +147,7 @@ class ServiceHost(ProviderPlugin):
         about: Callable[[V], Any],
         reader: Callable[[HostedService], Callable[[NodeId, V, Turn], None]],
     ) -> None:
-        """`about` finds the part of a member's message that names service and term."""
+        """Register a reader for a type of member message. `about` extracts the part that has the service and term."""
 
         def read(message: Message, turn: Turn) -> None:
             said = decode(message.body, kind)
@@ -178,7 +177,7 @@ class ServiceHost(ProviderPlugin):
             self._soon(hosted)
 
     def _soon(self, hosted: HostedService) -> None:
-        """After the rest of this turn, so that all its messages for the service share a slot."""
+        """Defer the service's work to the end of this loop turn, so that all messages of the turn share a slot."""
         self._stirred[hosted.record.service] = hosted
 
     def on_turn_end(self, turn: Turn) -> None:
@@ -232,7 +231,8 @@ class ServiceHost(ProviderPlugin):
         return record.status != "ended" and self.node.node_id in record.members
 
     async def _join(self, service: Digest) -> None:
-        """Any node can bring the proof of an old record again. Former members would then begin a second history."""
+        """Join only after checking with the ledger. A replayed old record could make former members fork the
+        history."""
         await self._lost.known.wait()
         with suppress(NoNetwork):
             for record in filter(self._is_in, await self._records.ask(service=service)):
@@ -290,7 +290,7 @@ class ServiceHost(ProviderPlugin):
         self._leaving.discard(service)
 
     def _erase(self, service: Digest, turn: Turn) -> bool:
-        """Removes some rows, and says whether there may be more. The record goes last, so a restart goes on here."""
+        """Delete some rows, and return whether more may remain. The record goes last, so a restart resumes this."""
         store = self.node.ports.store
         rows = list(islice(((kind, key) for kind in SEALED_KINDS for key in keys_of(store, kind, service)), SCAN_ROWS))
         for row in rows or [(RECORD, service)]:
@@ -305,12 +305,11 @@ class _LastLost(msgspec.Struct, frozen=True):
 
 
 class LostTerms:
-    """The terms in which a member may have signed what its store does not know.
+    """The terms in which this member may have signed something that its store no longer records.
 
-    A deleted store looks like a new one, but the ledger tells them apart: a node that starts for the first time has
-    no seat yet. So every new or restored store asks once for its seats, and signs in those only from their next term
-    on. Each later seat is younger than the store. A seat that was drawn just before the answer costs one takeover
-    that was not needed. Until they are `known`, every term counts as lost.
+    A deleted store looks like a new one, except that a really new node is not yet a member of any service. So every new
+    or restored store asks the ledger once for its services, and signs in them only from their next term on. A service
+    that it joined just before the response gets one needless view change. Until `known` is set, every term is lost.
     """
 
     def __init__(self) -> None:
@@ -319,13 +318,13 @@ class LostTerms:
 
     def restore(self, node: Node, turn: Turn) -> None:
         if node.drain.is_recovering:
-            turn.save(*_ROW, None)  # the recovery may end before the ledger has named the seats
+            turn.save(*_ROW, None)  # the recovery may end before the ledger has responded
         elif row := node.ports.store.load(*_ROW):
             self._last = unpack(row, _LastLost)
             self.known.set()
 
     def note(self, answer: Iterable[ServiceRecord], turn: Turn) -> None:
-        """Only an answer to the node's own question shows the present terms. An event may be old."""
+        """Record the current terms from the ledger's response to this node's request. An event could be stale."""
         self._last = _LastLost({record.service: record.term for record in answer})
         turn.save(*_ROW, pack(self._last))
         self.known.set()
@@ -335,7 +334,7 @@ class LostTerms:
 
 
 def build_supply(node: Node, record: Callable[[], ServiceRecord]) -> PackageSupply:
-    """Return the supply of a service. It asks the members first, and prepares at the expense of the owner."""
+    """Return a service's package source, which asks its members first and charges the owner's quota."""
 
     async def borrow(sha256: bytes, size_bytes: int, target: Path) -> bool:
         return await borrow_package(node, sha256, size_bytes, target, first=record().members)
@@ -346,7 +345,7 @@ def build_supply(node: Node, record: Callable[[], ServiceRecord]) -> PackageSupp
 async def lend_to_member(
     services: Mapping[Digest, HostedService], files: PackageFiles, peer: NodeId, sha256: Digest, offset: int, size: int
 ) -> bytes | None:
-    """Return a part of a package, wherever it came from, if `peer` is a member of a service that uses it."""
+    """Return a range of a package file if `peer` is a member of a service that uses the package."""
     shared = (hosted for hosted in services.values() if peer in hosted.record.members)
     return await file_range(files, sha256, offset, size) if any(map(partial(_uses, sha256), shared)) else None
 

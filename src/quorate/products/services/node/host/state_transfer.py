@@ -1,4 +1,4 @@
-"""Fetches from other members what this one has missed. Everything is checked against the digest of an agreed head."""
+"""Fetches missed data from other members. Everything is verified against the digest of an agreed head."""
 
 from __future__ import annotations
 
@@ -37,16 +37,16 @@ TURN_MS = 3_000
 PIECES_AHEAD_MAX = 16 * CALL_PIECES_MAX
 ENTRIES_A_SAVE = 64
 NOT_THERE = (NoNetwork, NotServing, PeerError)
-"""What asking a member may end with."""
+"""The errors that a request to a member can raise."""
 
 
 def releases_in(entry: SlotEntry) -> tuple[Digest, ...]:
-    """Those that were tried, also in vain."""
+    """Return the releases that the entry's messages order, including those that failed to start."""
     return tuple(order.release for order in map(order_in, entry.slot.messages) if order)
 
 
 class StateTransfer:
-    """Each method raises NotServing if no member can help now. A `former` member is asked too."""
+    """Fetches from the members and from a `former` one. Methods raise NotServing if none of them has the data."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class StateTransfer:
         self.former: NodeId | None = None
 
     async def entries(self, start: Milestone, target: Milestone) -> list[SlotEntry]:
-        """The entries that lead from `start` to `target`. Only the last one proves them, so none may go beyond it."""
+        """Fetch the entries from `start` to `target`. The last one proves the others, so none may go beyond it."""
 
         async def entries_at(member: NodeId) -> list[SlotEntry]:
             found, head = list[SlotEntry](), start.head
@@ -83,7 +83,7 @@ class StateTransfer:
         return await self._from_anyone(entries_at)
 
     async def snapshot(self, target: Milestone) -> SlotEntry:
-        """The entry that has led to `target`, once all pieces of its head are here."""
+        """Fetch the entry that ends at `target` and all chunks of its head, and return the entry."""
 
         async def entry_at(member: NodeId) -> SlotEntry:
             async for entry in entries_from(partial(self._ask, member, HistoryPart), target.count - 1):
@@ -100,7 +100,7 @@ class StateTransfer:
     async def pieces(
         self, roots: Sequence[Branch], most: int = AMOUNT_MAX, unpaid: ServiceUploads | None = None
     ) -> None:
-        """Pieces of what is not agreed count as `unpaid` uploads, and may raise their errors."""
+        """Fetch the missing chunks under `roots`. For a release that is not yet agreed, `unpaid` limits the size."""
         while wanted := dict.fromkeys(islice(find_missing_chunks(self._chunks, roots, most), PIECES_AHEAD_MAX)):
             while wanted:
                 await self._from_anyone(partial(self._some_pieces, wanted, unpaid))
@@ -122,7 +122,7 @@ class StateTransfer:
             )
 
     async def fetch_body(self, body: ChunkedBody) -> None:
-        """Fetch the body of an upload from the other members, and store it. Raises DiskFull while room is short."""
+        """Fetch an upload's body from the other members, and store it. Raises DiskFull if disk space is low."""
         self._node.disk.require_room()
 
         def list_sources() -> list[NodeId]:
@@ -131,23 +131,23 @@ class StateTransfer:
         await self.store_body(body, await self._node.part(BodyTransfer).fetch(body, list_sources, self.ask_chunks))
 
     async def ask_chunks(self, member: NodeId, digests: tuple[Digest, ...]) -> Sequence[bytes]:
-        """Return what a member gives of these chunks, unchecked."""
+        """Request chunks from a member, and return those that it sends, unverified."""
         return (await self._ask(member, PiecesGiven, AskPieces(digests))).pieces
 
     async def store_body(self, body: ChunkedBody, chunks: HeldPieces) -> None:
-        """Put the checked chunks of a body on disk, in one step, so that no sweep finds only a part of them."""
+        """Store a body's verified chunks in one step, so that garbage collection never sees only some of them."""
         for chunk in chunks.values():
             self._chunks.store(chunk)
         self._history.bodies.add(body)
         await self._saved()
 
     async def history(self) -> None:
-        """Fills the gaps, the newest first."""
+        """Fill the gaps in the history, newest first."""
         while self._history.gaps:
             await self._from_anyone(partial(self._fill, self._history.gaps[-1]))
 
     async def _fill(self, gap: HistoryGap, member: NodeId) -> None:
-        """After a while it is the next member's turn."""
+        """Fill a gap from one member. Stop after `TURN_MS`, so that the next member continues."""
         history = self._history
         count = 0
         until_ms = self._node.now() + TURN_MS
@@ -177,7 +177,8 @@ class StateTransfer:
         return replace(entry, agreed=None)
 
     async def _from_anyone(self, work: Callable[[NodeId], Awaitable[T]]) -> T:
-        """The members take turns, so that a slow one does not set the pace."""
+        """Try `work` on the members in rotation until it succeeds, so that one slow member does not delay
+        everything."""
         members = dict.fromkeys((*self._record().members, *((self.former,) if self.former else ())))
         others = self._node.contacts.list_reachable(members)
         for _ in others:

@@ -1,4 +1,4 @@
-"""The bodies of uploads that a member has on disk. Those of the history stay, and all others are soon swept."""
+"""Tracks the upload bodies on a member's disk. Those in the history are kept, and all others are soon deleted."""
 
 from __future__ import annotations
 
@@ -27,12 +27,11 @@ class _BodyRow(msgspec.Struct, frozen=True):
 
 
 def list_bodies(slot: MessageSlot | None) -> list[ChunkedBody]:
-    """Return the bodies of the uploads in a block."""
     return [one.request.chunked for one in (slot.messages if slot else ()) if one.request.chunked]
 
 
 class StoredBodies:
-    """`missing` has the bodies that the history names and that this member has yet to fetch."""
+    """The index of stored bodies. `missing` lists the bodies in the history that this member has yet to fetch."""
 
     def __init__(self, rows: ServiceRows) -> None:
         self._rows = rows
@@ -56,11 +55,11 @@ class StoredBodies:
         return body in self._ordered or body in self._unordered
 
     def renew(self, bodies: Iterable[ChunkedBody]) -> None:
-        """Note that these bodies are still needed."""
+        """Mark these bodies as still needed."""
         self._unordered.update((body, None) for body in bodies if body in self._unordered)
 
     def add(self, body: ChunkedBody) -> None:
-        """Note a body whose chunks have been checked, and go to disk with the same save."""
+        """Register a body whose verified chunks are written to disk with the same save."""
         if body in self.missing:
             del self.missing[body]
             self._ordered[body] = None
@@ -76,7 +75,7 @@ class StoredBodies:
             self._save(body)
 
     def drop_unused(self, now_ms: int) -> bool:
-        """Forget the bodies that nothing has needed for a while. Return whether a sweep has anything to remove."""
+        """Forget the bodies that have not been needed for a while. Return whether any were dropped."""
         count = len(self._unordered)
         for body, needed_ms in list(self._unordered.items()):
             if needed_ms is None:

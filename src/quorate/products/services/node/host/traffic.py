@@ -1,4 +1,4 @@
-"""Counts the requests of each service at a member, in memory, and tells the owner."""
+"""Counts the requests of each service at a member, in memory, and reports them to the owner."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from quorate.products.services.rules.slot_execution import NEEDS_MESSAGE
 from quorate.products.services.rules.traffic import RequestCounter, classify_reply, derive_traffic_secret
 
 SETTLE_MS = 500
-"""A read counts only after this time, in which the gateway can withdraw it. So no count ever decreases."""
+"""A read is counted only after this delay, during which the gateway can withdraw it. So no count ever decreases."""
 READS_KEPT = 1_024
 QUESTION_BYTES_MAX = 128
 ReadKey = tuple[NodeId, bytes]
@@ -80,7 +80,7 @@ class _ServiceCounts:
 
 
 class MemberTraffic:
-    """The counts of all services of a member. `count_messages` must get every entry."""
+    """The counts of all services of a member. `count_messages` must be called for every entry."""
 
     def __init__(self, node: Node, services: Mapping[Digest, HostedService]) -> None:
         self._node = node
@@ -122,7 +122,7 @@ class MemberTraffic:
                 counter.count(classify_reply(outcome.reply), waited_ms.get(outcome.answered.message))
 
     async def report(self, hosted: HostedService, ask: AskTraffic) -> TrafficShown:
-        """Answer the owner, once the reads that have ended before the question are counted."""
+        """Return the counts for the owner, after waiting until all reads that have already ended are counted."""
         if self._node.members.protocol < AskTraffic.first_protocol:
             raise NotServing("the network's protocol is too old for this question", field="question")
         if unsettled := self._counts[hosted].unsettled:
@@ -139,7 +139,7 @@ class MemberTraffic:
         return TrafficShown(counts.start, counts.since_ms, bool(release and release.kind == "site"), minutes)
 
     def answer_exporter(self, hosted: HostedService, sender: NodeId, call: SealedCall, turn: Turn) -> bool:
-        """Answer a call that is sealed with the key of a `TrafficGrant`. Return False for any other call."""
+        """Answer a call that is encrypted with the key of a `TrafficGrant`. Return False for any other call."""
         node = self._node
         if len(call.sealed) > QUESTION_BYTES_MAX or node.members.protocol < AskTraffic.first_protocol:
             return False

@@ -1,7 +1,4 @@
-"""Fetches the bodies of uploads, and lets each upload wait for a block once enough seats have its body.
-
-`products/services/rules/upload_rules.py` has the limits, and says when that is.
-"""
+"""Fetches upload bodies, and queues each upload once enough voting replicas have it (see `rules/upload_rules.py`)."""
 
 from __future__ import annotations
 
@@ -33,7 +30,7 @@ NO_ROOM = sentence(503, "too many uploads are under way at the members of this s
 
 @dataclass
 class _Upload:
-    """`reports` has the last word of each other seat on whether it has the body, and the time of that word."""
+    """An upload in progress. `reports` has each other voting replica's latest report: (has the body, time received)."""
 
     message: ServiceMessage
     body: ChunkedBody
@@ -48,7 +45,7 @@ class _Upload:
 
 
 class UploadIntake:
-    """`under_way` has the uploads without a number, by the ids of their messages."""
+    """A member's uploads. `under_way` maps message ids to the uploads that are not ordered yet."""
 
     def __init__(
         self, place: MemberContext, replica: ServiceReplica, intake: MessageIntake, make_progress: Work
@@ -62,7 +59,7 @@ class UploadIntake:
         self._transfer = place.node.part(BodyTransfer)
 
     def receive_message(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:
-        """Take an upload from a gateway, or from a seat that passes it on."""
+        """Accept an upload from a gateway, or from a voting replica that forwards it."""
         key = message_id(message)
         if self._replica.history.has_message(key):
             self._intake.sent(sender, message, turn)
@@ -78,20 +75,20 @@ class UploadIntake:
             gateways[sender] = None
 
     def receive_report(self, sender: NodeId, report: UploadReport, turn: Turn) -> None:
-        """Note the word of a seat. The size is not checked here, because that seat may know another release."""
+        """Record a replica's report. The size is not checked, as that replica may run a release with another limit."""
         key = message_id(report.message)
         if not self._place.record.seat_of(sender) or self._replica.history.has_message(key):
             return
         if not report.has_body and key not in self.under_way:
-            return  # or seats would keep an abandoned upload alive for each other
+            return  # or replicas would keep an abandoned upload alive for each other
         refusal = self._admit(sender, key, report.message)
         if refusal is None:
             self.under_way[key].reports[sender] = report.has_body, self._now()
-        elif refusal is NO_ROOM:  # a leader without room must not seem to be dead
+        elif refusal is NO_ROOM:  # respond anyway, so that a leader without capacity is not taken for dead
             turn.send(sender, UploadReport(report.service, report.message, has_body=False), after_save=False)
 
     def _admit(self, sender: NodeId, key: Digest, message: ServiceMessage) -> WebReply | None:
-        """Begin to fetch the body unless that is under way, or return the refusal."""
+        """Start fetching the body unless that is already in progress, or return the error reply."""
         if key in self.under_way:
             return None
         body = message.request.chunked
@@ -131,7 +128,7 @@ class UploadIntake:
         return await self._transfer.ask_chunks(key, source, digests)
 
     def make_progress(self, turn: Turn) -> None:
-        """Report to the other seats, queue the uploads that are ready, and drop those that are over."""
+        """Report to the other replicas, queue the uploads that are ready, and drop finished or expired ones."""
         now = self._now()
         for key, upload in list(self.under_way.items()):
             if self._replica.history.has_message(key):
@@ -162,7 +159,7 @@ class UploadIntake:
             for seat, (has_body, said_ms) in upload.reports.items()
             if now - said_ms <= REPORT_COUNTS_MS and place.record.seat_of(seat)
         }
-        # A leader that has not spoken yet may only now be hearing of the upload.
+        # Give the leader time to report, since it may have only just learned of the upload.
         if not place.leads and now - upload.stored_ms <= REPORT_COUNTS_MS:
             return
         overdue = (now - upload.stored_ms) // upload_rules.compute_transfer_ms(upload.body)
@@ -178,6 +175,5 @@ class UploadIntake:
             upload.task.cancel()
 
     def close(self) -> None:
-        """Give up all uploads."""
         for key in list(self.under_way):
             self._drop(key)

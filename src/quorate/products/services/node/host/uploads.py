@@ -1,4 +1,4 @@
-"""The pieces that a member takes for a release which is not agreed yet. Nobody pays for them, so they are limited."""
+"""Limits the chunks that a member accepts for a release that is not agreed yet, since nobody pays for them."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from quorate.node.organisation_caps import UPLOADS, OrganisationCaps
 from quorate.products.services.node.host.chunk_store import ChunkStore
 
 UPLOAD_BYTES_MAX = 1024 * MIB
-"""For one service in an hour, from its owner and from other members together: one of these may be the owner's."""
+"""The hourly limit for one service. It includes chunks from other members, because the owner may operate one of
+them."""
 UPLOAD_OVERHEAD_BYTES = 512
 
 
 class ServiceUploads:
-    """Those of the present and the last hour are `spared`. Older ones go unless a release needs them, and then a
-    sweep `is_due`, which must not wait for a message."""
+    """A service's uploaded chunks. Those of this hour and the previous one are `spared` from garbage collection. When
+    older ones expire, `is_due` requests a collection, which must run even if no message arrives."""
 
     def __init__(self, node: Node, chunks: ChunkStore, owner: NodeId) -> None:
         self._owner = owner
@@ -39,7 +40,7 @@ class ServiceUploads:
             self._newer = set()
 
     def store(self, pieces: Sequence[bytes]) -> None:
-        """Raises DiskFull, QuotaReached and TooLarge."""
+        """Store chunks and charge them to the limits. Raises DiskFull, QuotaReached or TooLarge."""
         self._node.disk.require_room()
         self.age()
         if allowance := self._node.part(OrganisationCaps).allowance(UPLOADS, self._owner):

@@ -1,5 +1,5 @@
-"""The view change at one member: it suspects the leader, vows, and posts the vows to end the term.
-`products/services/rules/failure_detector.py` says when."""
+"""One member's part in replacing a leader: it announces its suspicion, casts a view-change vote (a `Vow`), and posts
+the votes to the ledger to end the term. `products/services/rules/failure_detector.py` decides when."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ from quorate.products.services.rules.failure_detector import (
 log = logging.getLogger("quorate.node")
 
 REPLACE_AGAIN_MS = 600_000
-"""If the ledger had no substitute for a member, the others ask again after this time."""
+"""If the ledger had no substitute for a member, the others request its replacement again after this time."""
 POST_AGAIN_MS = 2_000
 
 
 class ViewChange(Asker):
-    """A member `is_under_way` to the next term while anybody doubts or has vowed."""
+    """The view change of one service. It `is_under_way` while any member suspects another or has voted."""
 
     def __init__(self, place: MemberContext, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
         self._place = place
@@ -78,7 +78,7 @@ class ViewChange(Asker):
     def tick(self, turn: Turn) -> None:
         place, now = self._place, self._now()
         if now - self._ticked_ms > SILENCE_MS // 2 or not self._expects():
-            self._since_ms = None  # a member that stood still itself could not hear its leader
+            self._since_ms = None  # if this member was itself stalled, the leader's silence proves nothing
         self._ticked_ms = now
         self._wishes = {member: wish for member, wish in self._wishes.items() if now - wish[1] < DOUBT_MS}
         if not place.votes:
@@ -111,7 +111,7 @@ class ViewChange(Asker):
         )
 
     def _unwanted(self) -> NodeId | None:
-        """The first member that should give up its seat. The only member of a service has nobody to hand over to."""
+        """Return the first member that should be replaced. The sole member of a service is never replaced."""
         seats, now = self._place.record.seats, self._now()
         members = (seat.member for seat in seats if len(seats) > 1)
         untried = (one for one in members if one not in self._tried or now - self._tried[one] > REPLACE_AGAIN_MS)
@@ -132,7 +132,7 @@ class ViewChange(Asker):
             return
         if not order.state.has_vowed:
             wishes = {member: without for member, (without, _) in self._wishes.items()}
-            # With too few members a vow could not end the term, and would only keep this one from going on with it.
+            # Without a reachable quorum, a vote cannot end the term, and would only stop this member from signing.
             reachable = 1 + len(place.node.peers().intersection(place.other_seats))
             if reachable < place.record.needed or not failure_detector.ends_term(
                 place.record, wishes, self._vows.keys()
@@ -163,7 +163,7 @@ class ViewChange(Asker):
             self._is_posting, self._posted_ms = True, self._now()
 
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
-        """The event with the next term may have been lost."""
+        """Refresh the record after posting votes, in case the event that starts the next term was lost."""
         self._is_posting = False
         if any(one.vow.term == self._place.record.term for one in getattr(transaction, "vows", ())):
             self._place.node.part(ServiceRecords).refresh(self._place.record.service)

@@ -1,1 +1,1 @@
-"""The proxy that forwards a gateway's requests to the members of a service. Begin at `backend`."""
+"""The proxy that forwards a gateway's requests to the members of a service. The entry point is `backend`."""

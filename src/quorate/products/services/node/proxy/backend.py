@@ -1,4 +1,4 @@
-"""The `Backend` of a node: it finds a service by its name, and visits its members (docs/adr/services.md)."""
+"""A node's `Backend`: it looks up a service by name, and forwards requests to its members (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from quorate.products.services.rules.slot_execution import NEEDS_MESSAGE
 
 UPSTREAMS_MAX = 1_024
 NAMES_PER_S = 20
-"""So many names that it does not know a gateway looks up in a second."""
+"""The most unknown service names that a gateway looks up per second."""
 REFRESH_MS, RECORD_OLD_MS = 500, 30_000
 NO_LEDGER = sentence(
     503, "this gateway does not know the service yet, and the ledger does not respond: try again later"
@@ -53,7 +53,7 @@ async def _find_body_limit(upstream: Upstream) -> Served:
 
 
 class NetworkBackend:
-    """Get it with `node.part`. It raises nothing: every failure is a reply."""
+    """The node's backend; get it with `node.part`. Failures are returned as error replies, never raised."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -98,7 +98,7 @@ class NetworkBackend:
                 return Served(sentence(503, halted))
             if upstream.version and upstream.version.site:
                 return await self._from_site(upstream, upstream.version.site, request)
-            # Who sends no cookies also sees what was written through this gateway, as long as a member has it.
+            # Clients without cookies should also see earlier writes through this gateway, if any member has them.
             wished = max(least, upstream.count)
             if isinstance(got := await read_app(upstream, request, wished), WebReply):
                 return await _as_message(upstream, request) if got == NEEDS_MESSAGE else Served(got)
@@ -107,18 +107,18 @@ class NetworkBackend:
                 upstream.doubt_version()
             elif "behind" in reasons and wished > least:
                 upstream.count = 0
-            elif "unknown" not in reasons:  # another member may deliver the body that one has withheld
+            elif "unknown" not in reasons:  # on "unknown", retry: another member may deliver a withheld body
                 break
         upstream.refresh()
         return Served(BEHIND if "behind" in reasons else BUSY if "busy" in reasons else NOBODY)
 
     async def claims(self, name: str, domain: str) -> bool:
-        """Whether the owner of the service has named this domain on the ledger."""
+        """Return whether the service's owner has registered this domain on the ledger."""
         upstream = await self.upstream(name)
         return isinstance(upstream, Upstream) and domain in upstream.record.terms.domains
 
     async def upstream(self, name: str) -> Upstream | WebReply:
-        """A known service needs no ledger. An unknown name is looked up at most once a second."""
+        """Return the service's upstream or an error reply. An uncached name is looked up at most once a second."""
         now = self._node.now()
         if name not in self._named:
             if now // 1000 != self._second:

@@ -1,4 +1,4 @@
-"""Follows the streams that have readers at this gateway. All readers of a stream share one feed."""
+"""Subscribes to the event streams that have readers at this gateway. All readers of a stream share one feed."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class _Feed:
 
     def renew(self) -> None:
         seats = self.upstream.seats
-        # A member that has lost its seat no longer counts among those of which only one can lie.
+        # Ignore former voting replicas: the limit of one faulty replica applies only to the current ones.
         self.merger.told = {member: told for member, told in self.merger.told.items() if member in seats}
         self._asked_again.clear()
         self._advance(may_skip=True)
@@ -98,7 +98,7 @@ class StreamFeeds:
         try:
             while now() < feed.read_ms + LEASE_MS and not feed.upstream.is_forgotten:
                 feed.renew()
-                feed.upstream.poll()  # the outlooks say when the seats have changed
+                feed.upstream.poll()  # the status responses reveal when the voting replicas have changed
                 await asyncio.sleep(wait_ms / 1000)
                 wait_ms = RENEW_MS if feed.begun.is_set() else FIRST_MS
                 if feed.ring.readers:
