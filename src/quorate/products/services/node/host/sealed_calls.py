@@ -62,7 +62,7 @@ class SealedQuestions:
         self.add(AskHistory, _history, for_members=True)
         self.add(AskPieces, _pieces, for_members=True)
         self.add(PiecesGiven, self._upload)
-        self.add(AskPrepared, self._prepared)
+        self.add(AskPrepared, self._prepare)
         self.add(AskTrial, self._trial)
         self.add(AskOrdered, self._ordered)
         self.add(AskAttested, partial(attested, node))
@@ -82,15 +82,15 @@ class SealedQuestions:
 
     async def _reply(self, hosted: HostedService, sender: NodeId, call: SealedCall, body: bytes) -> None:
         try:
-            kind, answer, for_members = self._answers.get(type_tag_in(body)) or _unknown()
+            kind, answer, for_members = self._answers.get(type_tag_in(body)) or _reject_unknown()
             if not (for_members and sender in hosted.record.members):
                 self._require_permit(hosted, sender, call)
-            said = await answer(hosted, decode(body, kind))
-        except QuorateError as fault:
-            said = CallDeclined(fault.message[:LINE_CHARACTERS_MAX])
+            response = await answer(hosted, decode(body, kind))
+        except QuorateError as error:
+            response = CallDeclined(error.message[:LINE_CHARACTERS_MAX])
         finally:
             self._under_way.discard((sender, call.nonce))
-        self._node.put(lambda turn: turn.send(sender, sealed_reply(hosted.key, call, said), after_save=False))
+        self._node.put(lambda turn: turn.send(sender, sealed_reply(hosted.key, call, response), after_save=False))
 
     def _require_permit(self, hosted: HostedService, sender: NodeId, call: SealedCall) -> None:
         """Require the owner's permit. The key is not enough: former members and stolen devices have it too."""
@@ -105,30 +105,30 @@ class SealedQuestions:
         await in_turn(self._node.put, save_rows)
         return PiecesLacking(())
 
-    async def _prepared(self, hosted: HostedService, ask: AskPrepared) -> PiecesLacking | WebReply:
+    async def _prepare(self, hosted: HostedService, req: AskPrepared) -> PiecesLacking | WebReply:
         _require_running(hosted)
         chunks, runner = hosted.replica.chunks, hosted.program.runner
-        wanted = find_missing_chunks(chunks, [Branch(ask.release, RELEASE)], RELEASE_BRANCHES_MAX)
+        wanted = find_missing_chunks(chunks, [Branch(req.release, RELEASE)], RELEASE_BRANCHES_MAX)
         if missing := tuple(islice(wanted, CALL_PIECES_MAX)):
             return PiecesLacking(missing)
-        release, hosted.used_ms = read_release(chunks, ask.release), self._node.now()
+        release, hosted.used_ms = read_release(chunks, req.release), self._node.now()
         if release.kind == "site":
             return PiecesLacking(())
         allowance = self._node.part(OrganisationCaps).allowance(COMPILING, hosted.record.owner)
         async with turn_of(allowance):  # a retry waits for the same compilation, which must be charged once
             with charged(allowance):
-                fault = runner.lacks(release) or await runner.trial(release, chunks)
-        return sentence(422, NO_START + fault) if fault else PiecesLacking(())
+                reason = runner.lacks(release) or await runner.trial(release, chunks)
+        return sentence(422, NO_START + reason) if reason else PiecesLacking(())
 
-    async def _trial(self, hosted: HostedService, ask: AskTrial) -> TrialShown | CallDeclined:
+    async def _trial(self, hosted: HostedService, req: AskTrial) -> TrialShown | CallDeclined:
         """Start or poll a trial run. A service has one at a time, and a new one cancels the previous one."""
         _require_running(hosted)
         replica, hosted.used_ms = hosted.replica, self._node.now()
-        if replica.trial is None or replica.trial.ask != ask:
+        if replica.trial is None or replica.trial.ask != req:
             if replica.trial is not None:
                 replica.trial.task.cancel()
-            trial = Trial(hosted.program, hosted.record.name, hosted.head, ask.release, self._node.ports.clock.now_ms())
-            replica.trial = RunningTrial(ask, hosted.head, asyncio.create_task(self._tried(hosted, trial)))
+            trial = Trial(hosted.program, hosted.record.name, hosted.head, req.release, self._node.ports.clock.now_ms())
+            replica.trial = RunningTrial(req, hosted.head, asyncio.create_task(self._run_trial(hosted, trial)))
         await asyncio.wait([task := replica.trial.task], timeout=TRIAL_POLL_S)
         if task.cancelled():
             raise NotServing(
@@ -137,7 +137,7 @@ class SealedQuestions:
             )
         return task.result() if task.done() else TrialShown("running", ())
 
-    async def _tried(self, hosted: HostedService, trial: Trial) -> TrialShown | CallDeclined:
+    async def _run_trial(self, hosted: HostedService, trial: Trial) -> TrialShown | CallDeclined:
         allowance = self._node.part(OrganisationCaps).allowance(COMPILING, hosted.record.owner)
         pieces, releases = hosted.program.pieces, {hosted.head.release, hosted.head.former, *hosted.history.releases}
         try:
@@ -145,13 +145,13 @@ class SealedQuestions:
             async with turn_of(allowance):
                 with charged(allowance):
                     return await trial.run(migrations)
-        except QuorateError as fault:
-            return CallDeclined(fault.message[:LINE_CHARACTERS_MAX])
+        except QuorateError as error:
+            return CallDeclined(error.message[:LINE_CHARACTERS_MAX])
 
-    async def _ordered(self, hosted: HostedService, ask: AskOrdered) -> MessageDone:
-        node, key = self._node, message_id(ask.message)
+    async def _ordered(self, hosted: HostedService, req: AskOrdered) -> MessageDone:
+        node, key = self._node, message_id(req.message)
         for _ in range(ORDER_S):
-            if not hosted.history.has_message(key) and (refusal := hosted.intake.take(node.node_id, key, ask.message)):
+            if not hosted.history.has_message(key) and (refusal := hosted.intake.take(node.node_id, key, req.message)):
                 raise NotServing(refusal.body.decode().strip(), field="service")
             outcome = hosted.intake.outcome(key)
             node.put(hosted.make_progress)
@@ -164,7 +164,7 @@ class SealedQuestions:
         )
 
 
-def _unknown() -> Any:
+def _reject_unknown() -> Any:
     raise NotServing("this member of the service does not support the request", field="question")
 
 
@@ -173,26 +173,26 @@ def _require_running(hosted: HostedService) -> None:
         raise NotServing(reason, field="service")
 
 
-async def _head(hosted: HostedService, ask: AskHead) -> HeadShown:
+async def _head(hosted: HostedService, req: AskHead) -> HeadShown:
     return HeadShown(hosted.head)
 
 
-async def _history(hosted: HostedService, ask: AskHistory) -> Value:
-    return hosted.history.part(ask)
+async def _history(hosted: HostedService, req: AskHistory) -> Value:
+    return hosted.history.part(req)
 
 
-async def _pieces(hosted: HostedService, ask: AskPieces) -> PiecesGiven:
+async def _pieces(hosted: HostedService, req: AskPieces) -> PiecesGiven:
     found, size_bytes = list[bytes](), 0
-    for piece in filter(None, map(hosted.replica.chunks.get, ask.digests)):
+    for piece in filter(None, map(hosted.replica.chunks.get, req.digests)):
         if (size_bytes := size_bytes + len(piece)) > CALL_BYTES_MAX:
             break
         found.append(piece)
     return PiecesGiven(tuple(found))
 
 
-async def attested(node: Node, hosted: HostedService, ask: AskAttested) -> AnswerAttested:
+async def attested(node: Node, hosted: HostedService, req: AskAttested) -> AnswerAttested:
     """Sign an agreed outcome with the member's identity key. Receipts need that: slot keys are not post-quantum."""
-    if (entry := hosted.history.entry_of(ask.number)) is None:
-        raise NotServing(f"this member of the service does not have message {ask.number} yet", field="number")
-    answered, head = node.envelope_codec.sign([entry.outcomes[ask.number - entry.slot.number].answered, entry.head])
+    if (entry := hosted.history.entry_of(req.number)) is None:
+        raise NotServing(f"this member of the service does not have message {req.number} yet", field="number")
+    answered, head = node.envelope_codec.sign([entry.outcomes[req.number - entry.slot.number].answered, entry.head])
     return AnswerAttested(MemberWord(answered, node.stamps.get(answered.stamp), node.identity.bundle), head)

@@ -106,22 +106,22 @@ class ServiceHost(ProviderPlugin):
         self._joining: set[Digest] = set()
         self._leaving: set[Digest] = set()
         self._lost = LostTerms()
-        self._stirred: dict[Digest, HostedService] = {}
+        self._pending: dict[Digest, HostedService] = {}
         self._bills = ServiceBills(node, self.slot_key, self.services, self.reading.load)
-        self._records.listeners.append(self._learned)
+        self._records.listeners.append(self._on_record)
         node.part(MemberCalls)
         node.read(GiveServiceKey, self._key_given)
         node.read(AskServiceKey, self._key_asked)
         node.read(SealedCall, self._called)
         node.read(MessageSent, self._message_sent)
         node.read(UploadReport, self._upload_reported)
-        self._read(SlotOpened, lambda said: said.signed.lead, lambda hosted: hosted.order.slot_opened)
-        self._read(SlotDrafted, lambda said: said, lambda hosted: hosted.order.slot_drafted)
-        self._read(DraftRan, lambda said: said.signed.result, lambda hosted: hosted.order.drafts.draft_ran)
-        self._read(SlotRan, lambda said: said.result, lambda hosted: hosted.order.slot_ran)
-        self._read(SeatBeat, lambda said: said, lambda hosted: hosted.order.seat_beat)
-        self._read(LeaderDoubted, lambda said: said, lambda hosted: hosted.view_change.doubted)
-        self._read(VowGiven, lambda said: said.signed.vow, lambda hosted: hosted.view_change.vow_given)
+        self._read(SlotOpened, lambda msg: msg.signed.lead, lambda hosted: hosted.order.slot_opened)
+        self._read(SlotDrafted, lambda msg: msg, lambda hosted: hosted.order.slot_drafted)
+        self._read(DraftRan, lambda msg: msg.signed.result, lambda hosted: hosted.order.drafts.draft_ran)
+        self._read(SlotRan, lambda msg: msg.result, lambda hosted: hosted.order.slot_ran)
+        self._read(SeatBeat, lambda msg: msg, lambda hosted: hosted.order.seat_beat)
+        self._read(LeaderDoubted, lambda msg: msg, lambda hosted: hosted.view_change.doubted)
+        self._read(VowGiven, lambda msg: msg.signed.vow, lambda hosted: hosted.view_change.vow_given)
 
     def extend(self, offer: Offer) -> Offer:
         return msgspec.structs.replace(offer, hosting=self.offer)
@@ -133,7 +133,7 @@ class ServiceHost(ProviderPlugin):
             seated = unpack(row, _Seated)
             hosted = self._keep(seated.record, seated.key, turn)
             self.traffic.begin(hosted, "restarted")
-            node.attempt(seated.record.service, partial(self._changed, hosted, seated.record), turn)
+            node.attempt(seated.record.service, partial(self._apply_record, hosted, seated.record), turn)
         node.spawn(self._watch())
         node.spawn(self._letters.watch())
 
@@ -150,16 +150,16 @@ class ServiceHost(ProviderPlugin):
         """Register a reader for a type of member message. `about` extracts the part that has the service and term."""
 
         def read(message: Message, turn: Turn) -> None:
-            said = decode(message.body, kind)
-            hosted, sender = self.services.get(about(said).service), message.sender
-            if hosted is None or about(said).term > hosted.record.term:
-                self._records.refresh(about(said).service, sender)
+            msg = decode(message.body, kind)
+            hosted, sender = self.services.get(about(msg).service), message.sender
+            if hosted is None or about(msg).term > hosted.record.term:
+                self._records.refresh(about(msg).service, sender)
             if hosted is None or not (sender in hosted.record.members or (kind is SlotOpened and hosted.record.first)):
                 return
             if sender in hosted.record.members:
                 hosted.place.heard[sender] = self.node.now()
-            reader(hosted)(sender, said, turn)
-            self._soon(hosted)
+            reader(hosted)(sender, msg, turn)
+            self._schedule(hosted)
 
         self.node.read(kind, read)
 
@@ -168,21 +168,21 @@ class ServiceHost(ProviderPlugin):
         if hosted := self.services.get(sent.service):
             receive = hosted.upload_intake.receive_message if sent.message.request.chunked else hosted.intake.sent
             receive(message.sender, sent.message, turn)
-            self._soon(hosted)
+            self._schedule(hosted)
 
     def _upload_reported(self, message: Message, turn: Turn) -> None:
         report = decode(message.body, UploadReport)
         if (hosted := self.services.get(report.service)) and report.message.request.chunked:
             hosted.upload_intake.receive_report(message.sender, report, turn)
-            self._soon(hosted)
+            self._schedule(hosted)
 
-    def _soon(self, hosted: HostedService) -> None:
+    def _schedule(self, hosted: HostedService) -> None:
         """Defer the service's work to the end of this loop turn, so that all messages of the turn share a slot."""
-        self._stirred[hosted.record.service] = hosted
+        self._pending[hosted.record.service] = hosted
 
     def on_turn_end(self, turn: Turn) -> None:
-        while self._stirred:
-            service, hosted = self._stirred.popitem()
+        while self._pending:
+            service, hosted = self._pending.popitem()
             self.node.attempt(service, hosted.make_progress, turn)
 
     def _called(self, message: Message, turn: Turn) -> None:
@@ -206,12 +206,12 @@ class ServiceHost(ProviderPlugin):
                 pause_s = ASK_LEDGER_S
             await asyncio.sleep(pause_s)
 
-    def _learned(self, record: ServiceRecord, turn: Turn) -> None:
+    def _on_record(self, record: ServiceRecord, turn: Turn) -> None:
         service = record.service
         if hosted := self.services.get(service):
             if record.revision > hosted.record.revision:
                 turn.save(RECORD, service, pack(_Seated(record, self._keys[service])))
-                self._changed(hosted, record, turn)
+                self._apply_record(hosted, record, turn)
         elif not self._is_in(record):
             self._unkeyed.pop(service, None)
         elif service in self._unkeyed:
@@ -220,7 +220,7 @@ class ServiceHost(ProviderPlugin):
             self._joining.add(service)
             self.node.spawn_contained(service, self._join(service))
 
-    def _changed(self, hosted: HostedService, record: ServiceRecord, turn: Turn) -> None:
+    def _apply_record(self, hosted: HostedService, record: ServiceRecord, turn: Turn) -> None:
         hosted.order.is_forgetful = self._lost.has_term_of(record)
         hosted.changed(record, turn)
         if not self._is_in(record) and record.service not in self._leaving:

@@ -72,7 +72,7 @@ class StateTransfer:
             async for entry in entries_from(partial(self._ask, member, HistoryPart), start.count):
                 if entry.head.before != head or entry.slot.number + len(entry.slot.messages) > target.count:
                     break
-                found.append(self._checked(entry, head := compute_milestone(entry.head).head))
+                found.append(self._verify(entry, head := compute_milestone(entry.head).head))
                 if head == target.head:
                     return found
             raise NotServing(
@@ -87,7 +87,7 @@ class StateTransfer:
 
         async def entry_at(member: NodeId) -> SlotEntry:
             async for entry in entries_from(partial(self._ask, member, HistoryPart), target.count - 1):
-                return self._checked(entry, target.head)
+                return self._verify(entry, target.head)
             raise NotServing(
                 "another provider that hosts the service does not have the requested entry of its request history",
                 field="member",
@@ -103,10 +103,10 @@ class StateTransfer:
         """Fetch the missing chunks under `roots`. For a release that is not yet agreed, `unpaid` limits the size."""
         while wanted := dict.fromkeys(islice(find_missing_chunks(self._chunks, roots, most), PIECES_AHEAD_MAX)):
             while wanted:
-                await self._from_anyone(partial(self._some_pieces, wanted, unpaid))
-                await self._saved()
+                await self._from_anyone(partial(self._fetch_batch, wanted, unpaid))
+                await self._save()
 
-    async def _some_pieces(self, wanted: dict[Digest, None], unpaid: ServiceUploads | None, member: NodeId) -> None:
+    async def _fetch_batch(self, wanted: dict[Digest, None], unpaid: ServiceUploads | None, member: NodeId) -> None:
         before = len(wanted)
         for piece in (await self._ask(member, PiecesGiven, AskPieces(tuple(islice(wanted, CALL_PIECES_MAX))))).pieces:
             if piece and (digest := blob_digest(piece)) in wanted:
@@ -139,7 +139,7 @@ class StateTransfer:
         for chunk in chunks.values():
             self._chunks.store(chunk)
         self._history.bodies.add(body)
-        await self._saved()
+        await self._save()
 
     async def history(self) -> None:
         """Fill the gaps in the history, newest first."""
@@ -152,22 +152,22 @@ class StateTransfer:
         count = 0
         until_ms = self._node.now() + TURN_MS
         async for sent in entries_from(partial(self._ask, member, HistoryPart), gap.end - 1, backwards=True):
-            entry = self._checked(sent, gap.head)
+            entry = self._verify(sent, gap.head)
             await self.pieces([Branch(one, RELEASE) for one in releases_in(entry)])
             history.add(entry, releases_in(entry))
             rest = HistoryGap(gap.start, entry.slot.number, entry.head.before, entry.slot.time_ms)
             history.set_gaps(tuple(rest if one == gap else one for one in history.gaps))
             gap, count = rest, count + 1
             if gap.end <= gap.start or self._node.now() > until_ms:
-                return await self._saved()
+                return await self._save()
             if count % ENTRIES_A_SAVE == 0:
-                await self._saved()
+                await self._save()
         raise NotServing(
             "another provider that hosts the service does not have the requested entries of its request history",
             field="member",
         )
 
-    def _checked(self, entry: SlotEntry, head: Digest) -> SlotEntry:
+    def _verify(self, entry: SlotEntry, head: Digest) -> SlotEntry:
         if not is_entry_of(self._key, entry, head):
             raise MalformedBytes(
                 "an entry of the service's request history that another provider sent does not lead to the agreed "
@@ -195,7 +195,7 @@ class StateTransfer:
         call = sealed_call(self._key, self._record().service, member, node.ports.entropy.draw(DIGEST_BYTES), question)
         return answer_in(self._key, call, await node.part(MemberCalls).call(call, ASK_S), kind)
 
-    async def _saved(self) -> None:
+    async def _save(self) -> None:
         await in_turn(self._node.put, save_rows)
 
 

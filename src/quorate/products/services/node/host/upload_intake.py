@@ -47,16 +47,14 @@ class _Upload:
 class UploadIntake:
     """A member's uploads. `under_way` maps message ids to the uploads that are not ordered yet."""
 
-    def __init__(
-        self, place: MemberContext, replica: ServiceReplica, intake: MessageIntake, make_progress: Work
-    ) -> None:
+    def __init__(self, ctx: MemberContext, replica: ServiceReplica, intake: MessageIntake, make_progress: Work) -> None:
         self.under_way: dict[Digest, _Upload] = {}
-        self._place = place
+        self._place = ctx
         self._replica = replica
         self._intake = intake
         self._make_progress = make_progress
-        self._now = place.node.now
-        self._transfer = place.node.part(BodyTransfer)
+        self._now = ctx.node.now
+        self._transfer = ctx.node.part(BodyTransfer)
 
     def receive_message(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:
         """Accept an upload from a gateway, or from a voting replica that forwards it."""
@@ -153,19 +151,19 @@ class UploadIntake:
         if upload.stored_ms is None:
             return
         now = self._now()
-        place = self._place
+        ctx = self._place
         reports = {
             seat: has_body
-            for seat, (has_body, said_ms) in upload.reports.items()
-            if now - said_ms <= REPORT_COUNTS_MS and place.record.seat_of(seat)
+            for seat, (has_body, at_ms) in upload.reports.items()
+            if now - at_ms <= REPORT_COUNTS_MS and ctx.record.seat_of(seat)
         }
         # Give the leader time to report, since it may have only just learned of the upload.
-        if not place.leads and now - upload.stored_ms <= REPORT_COUNTS_MS:
+        if not ctx.leads and now - upload.stored_ms <= REPORT_COUNTS_MS:
             return
         overdue = (now - upload.stored_ms) // upload_rules.compute_transfer_ms(upload.body)
-        if upload_rules.is_upload_ready(place.record, place.own, reports, overdue):
+        if upload_rules.is_upload_ready(ctx.record, ctx.own, reports, overdue):
             self._intake.take(upload.sender, key, upload.message)
-        elif not place.leads:
+        elif not ctx.leads:
             self._intake.waiting.remove(key)  # such as when a new leader is still fetching the body
 
     def _drop(self, key: Digest) -> None:

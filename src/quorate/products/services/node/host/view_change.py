@@ -39,12 +39,12 @@ POST_AGAIN_MS = 2_000
 class ViewChange(Asker):
     """The view change of one service. It `is_under_way` while any member suspects another or has voted."""
 
-    def __init__(self, place: MemberContext, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
-        self._place = place
+    def __init__(self, ctx: MemberContext, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
+        self._place = ctx
         self._order = order
         self._intake = intake
         self._replica = replica
-        self._now = place.node.now
+        self._now = ctx.node.now
         self._tried: dict[NodeId, int] = {}
         self._without: NodeId | None = None
         self._ticked_ms = self._now()
@@ -55,45 +55,49 @@ class ViewChange(Asker):
         if self._without is not None:
             self._tried[self._without] = self._now()
         self._without = None
-        self._wishes: dict[NodeId, tuple[NodeId | None, int]] = {}
-        self._vows: dict[NodeId, SignedVow] = {}
+        self._suspicions: dict[NodeId, tuple[NodeId | None, int]] = {}
+        self._votes: dict[NodeId, SignedVow] = {}
         self._since_ms: int | None = None
-        self._said_ms = self._posted_ms = 0
+        self._sent_ms = self._posted_ms = 0
         heard = self._place.heard
         self._place.heard = {member: heard.get(member, self._now()) for member in self._place.others}
 
     @property
     def is_under_way(self) -> bool:
-        return bool(self._wishes or self._vows)
+        return bool(self._suspicions or self._votes)
 
     def doubted(self, sender: NodeId, doubt: LeaderDoubted, turn: Turn) -> None:
         if doubt.term == self._place.record.term and self._place.record.seat_of(sender):
-            self._wishes[sender] = doubt.without, self._now()
+            self._suspicions[sender] = doubt.without, self._now()
 
     def vow_given(self, sender: NodeId, given: VowGiven, turn: Turn) -> None:
         signed = given.signed
-        if signed.by.member == sender and signed != self._vows.get(sender) and is_valid_vow(self._place.record, signed):
-            self._vows[sender] = signed
+        if (
+            signed.by.member == sender
+            and signed != self._votes.get(sender)
+            and is_valid_vow(self._place.record, signed)
+        ):
+            self._votes[sender] = signed
 
     def tick(self, turn: Turn) -> None:
-        place, now = self._place, self._now()
-        if now - self._ticked_ms > SILENCE_MS // 2 or not self._expects():
+        ctx, now = self._place, self._now()
+        if now - self._ticked_ms > SILENCE_MS // 2 or not self._expects_progress():
             self._since_ms = None  # if this member was itself stalled, the leader's silence proves nothing
         self._ticked_ms = now
-        self._wishes = {member: wish for member, wish in self._wishes.items() if now - wish[1] < DOUBT_MS}
-        if not place.votes:
+        self._suspicions = {member: doubt_ for member, doubt_ in self._suspicions.items() if now - doubt_[1] < DOUBT_MS}
+        if not ctx.votes:
             return
-        if self._expects() and self._since_ms is None:
+        if self._expects_progress() and self._since_ms is None:
             self._since_ms = now
         is_doubting, unwanted = self._doubts(), self._unwanted()
         if is_doubting or unwanted is not None:
-            self._wishes[place.own] = None if is_doubting else unwanted, now
-        if place.own in self._wishes and now - self._said_ms >= BEAT_MS and not self._order.state.has_vowed:
-            self._said_ms = now
-            doubt = LeaderDoubted(place.record.service, place.record.term, self._wishes[place.own][0])
-            place.send(place.other_seats, doubt, turn)
+            self._suspicions[ctx.own] = None if is_doubting else unwanted, now
+        if ctx.own in self._suspicions and now - self._sent_ms >= BEAT_MS and not self._order.state.has_vowed:
+            self._sent_ms = now
+            doubt = LeaderDoubted(ctx.record.service, ctx.record.term, self._suspicions[ctx.own][0])
+            ctx.send(ctx.other_seats, doubt, turn)
 
-    def _expects(self) -> bool:
+    def _expects_progress(self) -> bool:
         order = self._order
         is_open = (
             order.state.open is not None or voting_rules.required_slot(order.state, self._place.record) is not None
@@ -101,10 +105,10 @@ class ViewChange(Asker):
         return is_open or order.draft is not None or bool(self._intake.waiting) or order.is_tick_near(BEAT_MS)
 
     def _doubts(self) -> bool:
-        place, now = self._place, self._now()
+        ctx, now = self._place, self._now()
         if self._since_ms is None or self._order.state.twice:
             return bool(self._order.state.twice)
-        heard_ms = now if place.leads else place.heard.get(place.record.leader, 0)
+        heard_ms = now if ctx.leads else ctx.heard.get(ctx.record.leader, 0)
         moved_ms = now if self._replica.is_running or self._replica.is_behind else self._replica.moved_ms
         return failure_detector.doubts(
             Expectation(self._since_ms, heard_ms, moved_ms, self._intake.is_passed_over), now
@@ -118,48 +122,46 @@ class ViewChange(Asker):
         return next(filter(self._should_go, untried), None)
 
     def _should_go(self, member: NodeId) -> bool:
-        place, now = self._place, self._now()
+        ctx, now = self._place, self._now()
         if sum(now - when < HOUR_MS for when in self._order.wrong.get(member, ())) >= WRONG_RESULTS_MAX:
             return True
-        if member == place.own:
-            return place.node.drain.wish != "serving"
-        is_leaving = member in self._wishes and self._wishes[member][0] == member
-        return is_leaving or now - place.heard.get(member, now) > ABSENT_MS or member not in place.node.members.ids
+        if member == ctx.own:
+            return ctx.node.drain.wish != "serving"
+        is_leaving = member in self._suspicions and self._suspicions[member][0] == member
+        return is_leaving or now - ctx.heard.get(member, now) > ABSENT_MS or member not in ctx.node.members.ids
 
     def make_progress(self, turn: Turn) -> None:
-        place, order = self._place, self._order
-        if not place.votes or not (self.is_under_way or order.state.has_vowed):
+        ctx, order = self._place, self._order
+        if not ctx.votes or not (self.is_under_way or order.state.has_vowed):
             return
         if not order.state.has_vowed:
-            wishes = {member: without for member, (without, _) in self._wishes.items()}
+            doubts = {member: without for member, (without, _) in self._suspicions.items()}
             # Without a reachable quorum, a vote cannot end the term, and would only stop this member from signing.
-            reachable = 1 + len(place.node.peers().intersection(place.other_seats))
-            if reachable < place.record.needed or not failure_detector.ends_term(
-                place.record, wishes, self._vows.keys()
-            ):
+            reachable = 1 + len(ctx.node.peers().intersection(ctx.other_seats))
+            if reachable < ctx.record.needed or not failure_detector.ends_term(ctx.record, doubts, self._votes.keys()):
                 return
-            log.info("term %d of service %s ends", place.record.term, place.record.name)
-            self._without, self._said_ms = self._unwanted(), 0
+            log.info("term %d of service %s ends", ctx.record.term, ctx.record.name)
+            self._without, self._sent_ms = self._unwanted(), 0
             order.vow(turn)
-        self._give(voting_rules.vow_of(order.state, place.record.service, self._without), turn)
+        self._send_vote(voting_rules.vow_of(order.state, ctx.record.service, self._without), turn)
         self._post(turn)
 
-    def _give(self, vow: Vow, turn: Turn) -> None:
-        place, own = self._place, self._vows.get(self._place.own)
+    def _send_vote(self, vow: Vow, turn: Turn) -> None:
+        ctx, own = self._place, self._votes.get(self._place.own)
         if own is None or own.vow != vow:
-            own = self._vows[place.own] = SignedVow(vow, SeatSignature(place.own, place.key.sign(vow)))
-        elif self._now() - self._said_ms < 2 * BEAT_MS:
+            own = self._votes[ctx.own] = SignedVow(vow, SeatSignature(ctx.own, ctx.key.sign(vow)))
+        elif self._now() - self._sent_ms < 2 * BEAT_MS:
             return
-        self._said_ms = self._now()
-        place.send(place.other_seats, VowGiven(own), turn, after_save=True)
+        self._sent_ms = self._now()
+        ctx.send(ctx.other_seats, VowGiven(own), turn, after_save=True)
 
     def _post(self, turn: Turn) -> None:
         node, record = self._place.node, self._place.record
         if self._is_posting or self._now() - self._posted_ms < POST_AGAIN_MS:
             return
-        vows = tuple(self._vows[member] for member in sorted(self._vows))
-        if compute_takeover(record, vows) is not None:
-            node.transactions.post(self, record.service, Post(NameLeader(node.network, record.service, vows)), turn)
+        votes = tuple(self._votes[member] for member in sorted(self._votes))
+        if compute_takeover(record, votes) is not None:
+            node.transactions.post(self, record.service, Post(NameLeader(node.network, record.service, votes)), turn)
             self._is_posting, self._posted_ms = True, self._now()
 
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:

@@ -63,25 +63,25 @@ class NetworkBackend:
         self._asking: dict[str, asyncio.Event] = {}
         self._second, self._looked_up = 0, dict[str, WebReply]()
         self._sites, self._feeds = SiteCache(), StreamFeeds(node)
-        self._records.listeners.append(self._learned)
+        self._records.listeners.append(self._on_record)
         node.read(OutlookShown, self._shown)
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
-        return await self._at(name, lambda upstream: self._read(upstream, request, mark))
+        return await self._forward(name, lambda upstream: self._read(upstream, request, mark))
 
     async def send(self, name: str, message: ServiceMessage) -> Served:
-        return await self._at(name, lambda upstream: send_message(upstream, message))
+        return await self._forward(name, lambda upstream: send_message(upstream, message))
 
     async def find_body_limit(self, name: str) -> Served:
-        return await self._at(name, _find_body_limit)
+        return await self._forward(name, _find_body_limit)
 
     async def upload(self, name: str, message: ServiceMessage, body: bytes) -> Served:
-        return await self._at(name, lambda upstream: send_upload(upstream, message, body))
+        return await self._forward(name, lambda upstream: send_upload(upstream, message, body))
 
     async def listen(self, name: str, stream: str, after: int | None) -> Served:
-        return await self._at(name, lambda upstream: self._feeds.listen(upstream, stream, after))
+        return await self._forward(name, lambda upstream: self._feeds.listen(upstream, stream, after))
 
-    async def _at(self, name: str, visit: Callable[[Upstream], Awaitable[Served]]) -> Served:
+    async def _forward(self, name: str, visit: Callable[[Upstream], Awaitable[Served]]) -> Served:
         if isinstance(upstream := await self.upstream(name), WebReply):
             return Served(upstream)
         return (await visit(upstream))._replace(service=upstream.record.service)
@@ -99,13 +99,13 @@ class NetworkBackend:
             if upstream.version and upstream.version.site:
                 return await self._from_site(upstream, upstream.version.site, request)
             # Clients without cookies should also see earlier writes through this gateway, if any member has them.
-            wished = max(least, upstream.count)
-            if isinstance(got := await read_app(upstream, request, wished), WebReply):
+            wanted = max(least, upstream.count)
+            if isinstance(got := await read_app(upstream, request, wanted), WebReply):
                 return await _as_message(upstream, request) if got == NEEDS_MESSAGE else Served(got)
             reasons = set(got)
             if reasons & {"site", "halted"}:
                 upstream.doubt_version()
-            elif "behind" in reasons and wished > least:
+            elif "behind" in reasons and wanted > least:
                 upstream.count = 0
             elif "unknown" not in reasons:  # on "unknown", retry: another member may deliver a withheld body
                 break
@@ -140,8 +140,8 @@ class NetworkBackend:
     async def _from_site(self, upstream: Upstream, folder: Digest, request: WebRequest) -> Served:
         try:
             return await self._sites.served(upstream, folder, request)
-        except QuorateError as fault:
-            return Served(sentence(503, str(fault)))
+        except QuorateError as error:
+            return Served(sentence(503, str(error)))
 
     def _refresh(self, upstream: Upstream) -> None:
         now, name = self._node.now(), upstream.record.name
@@ -156,11 +156,11 @@ class NetworkBackend:
     async def _ask_ledger(self, name: str) -> None:
         try:
             with contextlib.suppress(NoNetwork):
-                self._found(name, await self._records.ask(name=name))
+                self._on_lookup(name, await self._records.ask(name=name))
         finally:
             self._asking.pop(name).set()
 
-    def _found(self, name: str, records: tuple[ServiceRecord, ...]) -> None:
+    def _on_lookup(self, name: str, records: tuple[ServiceRecord, ...]) -> None:
         record = next((one for one in records if one.name == name and one.status != "ended"), None)
         if name in self._named and (record is None or record.service != self._named[name].record.service):
             self._forget(name)
@@ -176,7 +176,7 @@ class NetworkBackend:
         upstream.is_forgotten = True
         del self._by_id[upstream.record.service]
 
-    def _learned(self, record: ServiceRecord, turn: Turn) -> None:
+    def _on_record(self, record: ServiceRecord, turn: Turn) -> None:
         if upstream := self._by_id.get(record.service):
             upstream.record = record if record.revision >= upstream.record.revision else upstream.record
             if record.status == "ended":

@@ -45,7 +45,7 @@ class _Feed:
     def renew(self) -> None:
         seats = self.upstream.seats
         # Ignore former voting replicas: the limit of one faulty replica applies only to the current ones.
-        self.merger.told = {member: told for member, told in self.merger.told.items() if member in seats}
+        self.merger.told = {member: report for member, report in self.merger.told.items() if member in seats}
         self._asked_again.clear()
         self._advance(may_skip=True)
         for member in seats:
@@ -61,14 +61,14 @@ class _Feed:
         self._advance(may_skip=len(self.merger.told) >= record.needed)
 
     def _advance(self, *, may_skip: bool) -> None:
-        self._hand_on()
+        self._publish()
         if may_skip and self.merger.skip_lost():
             self.ring.skip_to(self.merger.count)
-            self._hand_on()
+            self._publish()
         if self.merger.reached is not None:
             self.begun.set()
 
-    def _hand_on(self) -> None:
+    def _publish(self) -> None:
         for event in self.merger.agreed():
             self.ring.add(StreamEvent(self.upstream.record.service, event.number, self.stream, event.data))
 
