@@ -1,4 +1,4 @@
-"""Packs the messages of a turn, and takes the envelopes to peers, to the ledger, or back to the node itself."""
+"""Packs a turn's messages into envelopes, and delivers them to peers, to the ledger, or to the node itself."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ log = logging.getLogger("quorate.node")
 
 
 class Outbox(NamedTuple):
-    """`arrived` takes the envelopes for this node."""
+    """A node's outgoing message path. `arrived` receives the envelopes that are addressed to the node itself."""
 
     envelope_codec: EnvelopeCodec
     transport: Transport
@@ -31,7 +31,7 @@ class Outbox(NamedTuple):
     pacing: Pacing
 
     async def sign(self, values: Iterable[Value]) -> list[Signed]:
-        """Like `EnvelopeCodec.sign`, while the API stays open."""
+        """Sign `values` like `EnvelopeCodec.sign`, without blocking the API."""
         bodies = await self.pacing.each(map(body_of, values))
         return (
             self.envelope_codec.keep_stamps(await self.pacing.aside(self.envelope_codec.signing(bodies)))
@@ -46,7 +46,8 @@ class Outbox(NamedTuple):
     def sealed(
         self, messages: Sequence[Outgoing], signed: dict[int, Signed], inline_blobs: dict[NodeId, list[bytes]]
     ) -> list[tuple[NodeId, bytes]]:
-        """The envelopes of a turn. If one message cannot be packed, the others are still sent."""
+        """Pack messages into envelopes, each with its recipient. A message that cannot be packed is logged and
+        skipped."""
         try:
             return self.envelope_codec.seal(messages, signed, inline_blobs)
         except Exception as fault:

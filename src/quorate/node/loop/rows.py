@@ -1,4 +1,4 @@
-"""Reads the rows of a node's own store, and writes those that need no save of their own."""
+"""Helpers that encode and read the rows of a node's store, and a buffer for rows that need no save of their own."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ NewRows = dict[tuple[str, bytes], bytes | None]
 
 
 class SideRows:
-    """Rows that are written with the next save and never cause one. Until then, they are found in memory. They stay
-    when the work that made them fails."""
+    """A buffer of rows that are written with the next save, but never trigger a save. Until then, `load` reads them
+    from memory. They are not rolled back when the work that wrote them fails."""
 
     def __init__(self, store: Store) -> None:
         self.store = store
@@ -24,7 +24,7 @@ class SideRows:
         self._saving: list[NewRows] = []
 
     def put(self, kind: str, key: bytes, value: bytes | None) -> None:
-        """Sets a row. None deletes it."""
+        """Set a row, or delete it if `value` is None."""
         self._waiting[kind, key] = value
 
     def load(self, kind: str, key: bytes) -> bytes | None:
@@ -34,25 +34,25 @@ class SideRows:
         return self.store.load(kind, key)
 
     def take(self) -> NewRows:
-        """The rows to write with the next save. Call `saved` when they are on disk."""
+        """Return the rows to write with the next save. Call `saved` once they are on disk."""
         rows, self._waiting = self._waiting, {}
         self._saving.append(rows)
         return rows
 
     def saved(self) -> None:
-        """The oldest rows that were taken are on disk."""
+        """Drop the oldest batch that `take` returned, because it is now on disk."""
         del self._saving[0]
 
 
 def keys_after(store: Store, kind: str, after: bytes) -> Iterator[bytes]:
-    """The keys that follow `after`. Reads one row at a time, for callers that need only a few."""
+    """Yield the keys after `after`, reading one row at a time, for callers that need only a few."""
     while rows := list(store.scan(kind, after=after, limit=1)):
         after = rows[0][0]
         yield after
 
 
 def beginnings(store: Store, kind: str, size: int) -> Iterator[bytes]:
-    """The different first `size` bytes among the keys of a kind, in order. Reads one row for each."""
+    """Yield the distinct key prefixes of `size` bytes in order, reading one row for each."""
     after = b""
     while key := next(keys_after(store, kind, after), None):
         yield key[:size]
@@ -60,8 +60,8 @@ def beginnings(store: Store, kind: str, size: int) -> Iterator[bytes]:
 
 
 def own_row(read: Callable[[], T]) -> T:
-    """Reads a value from a saved row. Raises WorldError if the row is damaged, because this is always a fault of the
-    node's own disk."""
+    """Call `read` to decode a stored row. Raise WorldError if that fails, because the node's own disk is then
+    corrupt."""
     try:
         return read()
     except (MalformedBytes, msgspec.MsgspecError):
@@ -71,12 +71,12 @@ def own_row(read: Callable[[], T]) -> T:
 
 
 def unpack(row: bytes, form: type[T]) -> T:
-    """The value that `pack` has made into `row`."""
+    """Decode a row that `pack` has encoded."""
     return own_row(lambda: msgspec.msgpack.decode(row, type=form))
 
 
 def pack(value: msgspec.Struct) -> bytes:
-    """The stored form of a value. Only this node reads it, in this version; it is never sent or signed."""
+    """Encode a value for the store. The format is private to this node and version, and is never sent or signed."""
     return _encoder.encode(value)
 
 

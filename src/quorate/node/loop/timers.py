@@ -1,4 +1,4 @@
-"""The clock of a node, and the timers of its machines and roles."""
+"""A node's clock, and the timers of its state machines and roles."""
 
 from __future__ import annotations
 
@@ -12,12 +12,11 @@ from quorate.ports import Clock
 
 STALE_TIMERS_MAX = 1_000
 TimerKey: TypeAlias = tuple[str, bytes]
-"""What a timer is for, for example a kind of machine, and which one."""
+"""Identifies a timer by its purpose, such as a kind of state machine, and by the key of the instance."""
 
 
 class SteadyClock:
-    """A clock in milliseconds that never jumps while the process runs. It starts at civil time and continues with
-    monotonic time."""
+    """A millisecond clock that never jumps. It starts at the wall-clock time and then follows the monotonic clock."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -28,7 +27,7 @@ class SteadyClock:
 
 
 class Timers:
-    """The time of each next tick. Setting a timer replaces the earlier one."""
+    """A priority queue of deadlines by key. Setting a timer replaces the earlier one with the same key."""
 
     def __init__(self) -> None:
         self._due: dict[TimerKey, Millis] = {}
@@ -41,7 +40,7 @@ class Timers:
             self._due[key] = due
             heapq.heappush(self._heap, (due, key))
             if len(self._heap) > STALE_TIMERS_MAX + 2 * len(self._due):
-                # Replaced timers would otherwise stay in the heap until their time comes, which may be minutes.
+                # Rebuild the heap, or replaced timers would stay in it until their deadlines, maybe for minutes.
                 self._heap = [(when, one) for one, when in self._due.items()]
                 heapq.heapify(self._heap)
 
@@ -75,12 +74,12 @@ class Alarm(NamedTuple):
         return (self.name, b"") in self.timers
 
     def set(self, due: Millis | None) -> None:
-        """Sets when the task is due next; None switches the alarm off."""
+        """Set the time at which the task runs next. None cancels the alarm."""
         self.timers.set((self.name, b""), due)
 
 
 async def set_within(event: asyncio.Event, ms: float) -> None:
-    """Waits until the event is set, or the time is over."""
+    """Wait until `event` is set, or for at most `ms` milliseconds."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(max(1.0, ms) / 1000):
             await event.wait()

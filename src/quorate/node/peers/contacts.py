@@ -1,7 +1,7 @@
-"""Whom a node can reach, and whom it tells that it has come, drains or goes (docs/adr/market.md).
+"""Decides which members a node *follows* (tracks the presence of), and which it notifies (docs/adr/market.md).
 
-In a large network it tells only the ledger, the governors and whoever has written to it. Otherwise each newcomer would
-cost a message of every member.
+In a large network, a node announces that it starts, drains or stops only to the ledger, the governors and the peers
+that have sent it messages. Otherwise each newcomer would cost every member a message.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ FOLLOW_AGAIN_MS = 60_000
 LENDERS_MAX = 16
 _POLL_S = 0.05
 _GREETING_S = 0.7
-"""Within this time, a new peer says whether it takes work."""
+"""The time within which a newly connected peer reports whether it accepts jobs."""
 
 
 class Contacts:
@@ -42,7 +42,7 @@ class Contacts:
         return len(self._members.ids) > WANTED
 
     def peers(self, *, itself: bool) -> _Nodes:
-        """The same object for as long as the transport's is."""
+        """Return the connected members, optionally with this node. The set is cached until its inputs change."""
         linked, members = self._transport.peers(), self._members.ids
         if self._made_of != (linked, members, itself):
             self._made_of = linked, members, itself
@@ -51,10 +51,10 @@ class Contacts:
         return self._peers
 
     def follow_needed(self, now: Millis, *, is_requester: bool) -> None:
-        """Follow the members whose presence matters to this node although it may not write to them.
+        """Follow the members whose presence this node needs to know even if it sends them nothing.
 
-        The ledger and the governors need everybody, and everybody needs them. A requester needs all providers only in a
-        small network. In a large one, it follows those that answer its searches.
+        The ledger and the governors follow everybody, and everybody follows them. A requester follows all members in a
+        small network. In a large one, it follows only the providers that respond to its searches.
         """
         members = self._members
         state = (now // FOLLOW_AGAIN_MS, members.ids, members.governors, self._validator_history.newest)
@@ -69,12 +69,12 @@ class Contacts:
             self._transport.follow(member)
 
     def list_reachable(self, members: Iterable[NodeId]) -> list[NodeId]:
-        """Follow these members, and return the others among them that are there or are still being looked for."""
+        """Follow `members`, and return those that are connected or still being searched for, except this node."""
         peers = self._transport.peers()
         return [one for one in members if one != self._own and (self._transport.follow(one) or one in peers)]
 
     async def look_for(self, members: Collection[NodeId]) -> None:
-        """Wait until `peers` is right about these members. That takes some seconds if a stranger is absent."""
+        """Wait until `peers` is accurate for `members`. This takes seconds if a newly followed member is offline."""
         has_met_strangers = False
         while members := [one for one in members if self._transport.follow(one)]:
             has_met_strangers = True
@@ -83,13 +83,13 @@ class Contacts:
             await asyncio.sleep(_GREETING_S)
 
     async def look_for_lenders(self, first: Collection[NodeId] = ()) -> None:
-        """Look for some providers that may have a package. The oldest are the most likely to."""
+        """Connect to `first` and to the oldest providers, which are the most likely to have a package to share."""
         providers = [one for one in self._members.all() if one.role == "provider" and not one.removed_ms]
         oldest = sorted(providers, key=lambda member: member.joined_ms)[:LENDERS_MAX]
         await self.look_for([*first, *(member.account for member in oldest)])
 
     def to_notify(self, peers: _Nodes, heard: Mapping[NodeId, Millis]) -> list[NodeId]:
-        """Sorted, as everywhere when a node sends to a set, so that simulations can be repeated."""
+        """Return the peers to notify of this node's state, sorted so that simulations are deterministic."""
         pillars = {*self._validator_history.newest.accounts}
         if self.is_large and self._own not in pillars:
             peers = peers.intersection((*pillars, *self._members.governors.accounts, self._own, *heard))

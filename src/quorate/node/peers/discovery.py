@@ -1,7 +1,7 @@
-"""Discovery: what a node advertises on the mesh, and how it asks the others (docs/adr/market.md).
+"""Discovery: a node advertises data on the mesh, and queries what other nodes advertise (docs/adr/market.md).
 
-Nothing proves an answer, and behind hubs not even its sender. So an answer is a hint: the digest of something to ask
-for in a message, or a value that the asker verifies.
+Responses are unauthenticated, and behind hubs even their sender is unverified. So a response is only a hint: the digest
+of something to request in a message, or a value that the receiver verifies.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class DiscoveryReply(NamedTuple):
 
 
 class Discovery:
-    """Any role may use it. A subject is a word, such as `auction`."""
+    """The discovery interface that all roles share. A *subject* is a word, such as `auction`."""
 
     def __init__(self, own: NodeId, transport: Transport, members: Membership, now: Callable[[], Millis]) -> None:
         self._own = own
@@ -39,8 +39,8 @@ class Discovery:
         return member.neighbourhood if member else ""
 
     def show(self, name: str, subjects: Iterable[str], data: bytes = b"", region: str = "") -> None:
-        """Answers `subjects` with `data` from now on, in place of what was shown under `name`. No subjects take it
-        down. Raises TooLarge above 16 KiB."""
+        """Respond to queries for `subjects` with `data`, replacing the earlier advertisement with this `name`. Empty
+        `subjects` remove the advertisement. Raise TooLarge above 16 KiB."""
         shown = self._shown | {name: {topic(one, self.neighbourhood, region, self._own): data for one in subjects}}
         self._transport.answer({key: reply for part in shown.values() for key, reply in part.items()})
         self._shown = {name: part for name, part in shown.items() if part}
@@ -48,7 +48,7 @@ class Discovery:
     async def ask(
         self, pattern: str, hear: Callable[[DiscoveryReply], None] = lambda reply: None
     ) -> list[DiscoveryReply]:
-        """The first answer of each other member, nearest first. `hear` gets each at once. Waits a second at most."""
+        """Query for up to a second. Pass each member's first response to `hear`, and return them in arrival order."""
         began, replies = self._now(), dict[NodeId, DiscoveryReply]()
 
         def answered(node: NodeId, data: bytes) -> None:

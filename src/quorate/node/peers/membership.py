@@ -1,8 +1,8 @@
-"""The members of a network as one node knows them: those of the genesis, and every change since (docs/adr/networks.md).
+"""One node's view of the network's members: those of the genesis, and every change since (docs/adr/networks.md).
 
-Changes are events of the ledger. A node takes them in the order of their numbers, each with its proof, and saves them.
-So it knows members and keys after a restart, also while the ledger is away. `roles/ledger/queries.py` tells them.
-An upgrade of the protocol is such a change too, and so is what the governors propose and decide.
+Changes are ledger events, which `roles/ledger/queries.py` sends with proofs. A node applies them in order and saves
+them, so it knows the members and their keys after a restart, even while the ledger is unreachable. Protocol upgrades
+and the governors' proposals and decisions are such changes too.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ CHANGE = "member_change"
 _KINDS: dict[str, type[MemberChange]] = {type_tag(kind): kind for kind in get_args(MemberChange)}
 
 LOADED_MAX = 2_048
-"""More than the providers that a requester's node follows."""
+"""The size of the key cache. It exceeds the number of providers that a requester's node follows."""
 
 
 class KnownMember(NamedTuple):
@@ -54,14 +54,14 @@ class KnownMember(NamedTuple):
 
     @property
     def is_user(self) -> bool:
-        """A user of the genesis has an account, but no machine and no certificate."""
+        """Whether this is a user from the genesis, who has an account but no machine and no certificate."""
         return self.role == "requester"
 
 
 class Membership:
-    """`ids` are the nodes that this one hears. `known` counts the changes that it has taken. The keys of former members
-    stay, because receipts quote them. `replaced` has the replacements of keys of each account, the oldest first.
-    `upgrades` has the height at which each protocol came into force. Raises OtherVersion if this release is too old."""
+    """The table of members. `known` counts the applied changes. Former members' keys are kept to verify receipts.
+    `replaced` lists each account's key replacements, oldest first. `upgrades` maps each protocol to the block height at
+    which it became active. Loading raises OtherVersion if this release is too old for the network."""
 
     def __init__(
         self, genesis: Genesis, store: Store, envelope_codec: EnvelopeCodec, validator_history: ValidatorHistory
@@ -82,7 +82,7 @@ class Membership:
         self.on_upgraded: list[Callable[[Turn], None]] = []
         self.governors = first_governors(genesis)
         self.on_governors: list[Callable[[Governors, Turn], None]] = []
-        """Each gets the governors as they were before a change."""
+        """Each listener receives the governors as they were before a change."""
         self.proposals: dict[int, Proposal] = {}
         self.on_proposal: list[Callable[[ProposalChanged, Turn], None]] = []
         for _, row in store.scan(CHANGE):
@@ -91,14 +91,14 @@ class Membership:
 
     @property
     def ids(self) -> frozenset[NodeId]:
-        """The same object until the next change. It is made on demand, because a newcomer takes thousands of them."""
+        """The nodes whose messages are accepted. Computed lazily, as a newcomer applies thousands of changes."""
         if self._ids is None:
             self._ids = self._present()
         return self._ids
 
     @property
     def protocol(self) -> int:
-        """The protocol in force, as far as this node has heard. It writes nothing of a later one."""
+        """The newest protocol that this node knows to be active. The node sends nothing from a later protocol."""
         return max(self.upgrades)
 
     def get(self, account: NodeId) -> KnownMember | None:
@@ -108,12 +108,12 @@ class Membership:
         return self.replaced.get(account, ())
 
     def all(self) -> list[KnownMember]:
-        """Members and former members, in the order in which they joined."""
+        """Return the current and former members, in the order in which they joined."""
         return list(self._members.values())
 
     @property
     def is_removed(self) -> bool:
-        """Whether this node has learned that it is no member any more."""
+        """Whether this node has learned that it is no longer a member."""
         own = self._members.get(self._own)
         return own is not None and bool(own.removed_ms)
 
@@ -122,7 +122,7 @@ class Membership:
             raise NotAMember("this node is no longer a member of the network", field="node", fix=fix)
 
     def heard(self, message: Message, turn: Turn) -> None:
-        """Takes the changes that come next, and tells the sender how many are saved. Anybody may bring them."""
+        """Verify and apply the next changes in a MemberNews message from any sender, and acknowledge them."""
         for proven in decode(message.body, MemberNews).changes:
             if _change_in(proven.event).number == self.known + 1:
                 self._envelope_codec.check_proven(proven, self._validator_history)
@@ -130,7 +130,7 @@ class Membership:
         self._acknowledge(message.sender, turn)
 
     def believe(self, events: Iterable[bytes], sender: NodeId, turn: Turn) -> None:
-        """Like `heard`, for changes that enough validators have told."""
+        """Like `heard`, but without proofs, for changes that enough validators have reported."""
         for event in events:
             if _change_in(event).number == self.known + 1:
                 self.follow(event, turn)
@@ -140,7 +140,7 @@ class Membership:
         turn.send(sender, AskMembers(network=self._envelope_codec.network, known=self.known), after_save=True)
 
     def follow(self, event: bytes, turn: Turn) -> MemberChange:
-        """Takes the next change. The caller knows that it is the ledger's."""
+        """Apply and save the next change. The caller must have verified that it comes from the ledger."""
         change, known, ids = _change_in(event), self.known, self._ids
         turn.undoing.append(lambda: vars(self).update(known=known, _ids=ids))
         turn.save(CHANGE, change.number.to_bytes(8, "big"), event)
@@ -163,17 +163,17 @@ class Membership:
         return change
 
     def keep_hearing(self, parting: frozenset[NodeId]) -> None:
-        """Keeps these former members among `ids`, in place of those of the last call."""
+        """Keep accepting messages from the former members `parting`, replacing the set of the previous call."""
         self._parting = parting
         self._ids = None
 
     def hear_validators(self, validators: frozenset[NodeId]) -> None:
-        """Counts these among `ids` before their admission is known, because only they can tell of it."""
+        """Accept messages from `validators` before their admission is known, because only they can report it."""
         self._validators = validators
         self._ids = None
 
     def hear_governors(self, governors: frozenset[NodeId]) -> None:
-        """The same for the governors that a desk has named. They bring the handovers if the founder is gone."""
+        """Accept messages from governors that an admission endpoint listed, as they can supply the handovers."""
         self.heard_governors = governors
         self._ids = None
 
@@ -209,7 +209,8 @@ class Membership:
         if isinstance(change, Removed):
             member = self._members[key]._replace(removed_ms=change.time_ms)
         else:
-            user = node_id.__wrapped__(change.user) if change.user else None  # its cache would keep the keys
+            # bypass the cache, which would retain the keys
+            user = node_id.__wrapped__(change.user) if change.user else None
             for account in filter(None, (key, user)):
                 self._keys.add(account, change.number, turn)
             words = sys.intern(change.role), change.name, sys.intern(change.operator), sys.intern(change.neighbourhood)
@@ -217,7 +218,7 @@ class Membership:
         turn.put(self._members, key, member)
 
     def _present(self) -> frozenset[NodeId]:
-        """A newcomer counts itself before it has heard of its own admission."""
+        """Compute `ids`. A newcomer includes itself even before it has received its own admission."""
         if self.is_removed:
             return frozenset()
         unknown = (self._own, *(self._validators | self.heard_governors).difference(self._members))
@@ -225,8 +226,8 @@ class Membership:
 
 
 def member_named(text: str, members: Iterable[KnownMember]) -> KnownMember:
-    """The member with this name, or whose id begins so. A member may choose another's id as its name, so neither of the
-    two wins, except for a whole id, which is too long for a name."""
+    """Find a member by name or id prefix. A member could choose another's id prefix as its name, so a match of both is
+    an error. A full id is never ambiguous, because it is too long for a name."""
     is_id = len(text) >= ID_DIGITS_MIN
     machines = (one for one in members if not one.is_user)
     found = [one for one in machines if one.name == text or (is_id and one.account.hex().startswith(text))]
@@ -242,7 +243,7 @@ def member_named(text: str, members: Iterable[KnownMember]) -> KnownMember:
 
 
 def _founders(genesis: Genesis) -> Iterator[KnownMember]:
-    """A key of the ledger that has an account comes twice, and the account counts."""
+    """Yield the members of the genesis. A ledger key with an account appears twice, and the later entry wins."""
     for bundle in genesis.ledger:
         yield KnownMember(node_id(bundle), "sequencer", "sequencer", "", "", genesis.created_ms)
     for one in genesis.accounts:
@@ -258,11 +259,8 @@ def _change_in(event: bytes) -> MemberChange:
 
 
 class AdmittedKeys(Mapping[NodeId, KeyBundle]):
-    """The first keys of members and their users. They stay on disk, because a node hears from few of a large
-    network.
-
-    `saved` reads the admission that has this number among the changes of members.
-    """
+    """The initial keys of members and their users, loaded on demand because a node talks to few of a large network.
+    `saved` reads the admission event with a given change number from the store."""
 
     def __init__(self, saved: Callable[[int], Joined]) -> None:
         self._saved = lru_cache(LOADED_MAX)(saved)

@@ -1,4 +1,4 @@
-"""The clocks of a node's peers, estimated from their last greetings."""
+"""Estimates the clocks of a node's peers from the times in their latest Hello messages."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, NodeId
 from quorate.ports import Clock
 
 NEWS_MS = 1_000
-"""A leap is answered with a greeting. Without this pause, two peers with wild clocks would never stop greeting."""
+"""The minimum interval between reported jumps. Each triggers a Hello, so two erratic clocks could loop forever."""
 
 
 class PeerClocks:
-    """Each clock is kept as its distance from this machine's monotonic time, which nobody can set."""
+    """Stores each clock as its offset from this machine's monotonic clock, which cannot be set."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -22,7 +22,7 @@ class PeerClocks:
         return time_ms - self._clock.monotonic_ms()
 
     def heard(self, peer: NodeId, said_ms: int) -> bool:
-        """Returns whether the peer's clock has leapt since its last greeting, unless it had just done so."""
+        """Record a peer's time. Return whether its clock has jumped, unless a jump was just reported."""
         now_ms = self._distance_ms(said_ms)
         before_ms, self._peers_ms[peer] = self._peers_ms.get(peer, now_ms), now_ms
         steady_ms = self._clock.monotonic_ms()
@@ -32,7 +32,7 @@ class PeerClocks:
         return True
 
     def has_leapt(self) -> bool:
-        """Whether the own clock has, since the last call."""
+        """Return whether this machine's clock has jumped since the last call."""
         before_ms, self._own_ms = self._own_ms, self._distance_ms(self._clock.now_ms())
         return abs(self._own_ms - before_ms) > CLOCK_SKEW_MS_MAX
 

@@ -1,4 +1,4 @@
-"""Requests to other nodes and to the ledger. Messages can be lost, so a request is repeated until it has an answer."""
+"""Sends requests to other nodes and to the ledger. Messages can be lost, so a request is retried until a timeout."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class RequestingNode(Protocol):
 
 
 class Request(Generic[V]):
-    """One request under way. It holds only the last answer of each sender that it `accepts`, so nobody can fill it."""
+    """A pending request. It stores only the last response of each sender that it `accepts`, which bounds its size."""
 
     def __init__(self, accepts: Callable[[NodeId], bool]) -> None:
         self.accepts = accepts
@@ -32,7 +32,7 @@ class Request(Generic[V]):
         self.arrived = asyncio.Event()
 
     async def answer(self, within_ms: float) -> tuple[NodeId, V] | None:
-        """The next answer and its sender, or None if none comes in time."""
+        """Return the sender and value of the next response, or None on a timeout."""
         if not self.unread:
             self.arrived.clear()
             await set_within(self.arrived, within_ms)
@@ -41,7 +41,7 @@ class Request(Generic[V]):
 
 
 class PeerRequests(Generic[V]):
-    """The requests under way whose answers are of one kind. A `key` is what request and answer have in common."""
+    """The pending requests with one type of response. A `key` matches a response to its request."""
 
     def __init__(self, node: RequestingNode, again_s: float = 1.0) -> None:
         self._node = node
@@ -53,7 +53,7 @@ class PeerRequests(Generic[V]):
         return bool(self._open)
 
     async def ask(self, message: Outgoing, key: Hashable, seconds: float, *, after_save: bool = False) -> V | None:
-        """The first answer of the message's receiver, or None if none comes in time. Other senders are ignored."""
+        """Send `message` and return its recipient's first response, or None on a timeout. Ignore other senders."""
         return await self._repeat(lambda: message, key, seconds, after_save=after_save)
 
     async def ask_ledger(
@@ -77,7 +77,7 @@ class PeerRequests(Generic[V]):
 
     @contextlib.contextmanager
     def open(self, key: Hashable, accepts: Callable[[NodeId], bool]) -> Iterator[Request[V]]:
-        """For a caller that sends by itself, such as a gateway that asks several nodes and weighs their answers."""
+        """Register a request for a caller that sends it itself, such as a gateway that queries several nodes."""
         waiting = self._open.setdefault(key, [])
         request: Request[V] = Request(accepts)
         waiting.append(request)
@@ -89,7 +89,7 @@ class PeerRequests(Generic[V]):
                 del self._open[key]
 
     def listen(self, kind: type[V], key_of: Callable[[V], Hashable]) -> None:
-        """Takes each message of this kind as an answer. A caller that does more with them calls `answered` instead."""
+        """Treat every message of type `kind` as a response. For custom handling, call `answered` instead."""
 
         def read(message: Message, turn: Turn) -> None:
             answer = decode(message.body, kind)
@@ -98,7 +98,7 @@ class PeerRequests(Generic[V]):
         self._node.read(kind, read)
 
     def answered(self, sender: NodeId, key: Hashable, answer: V) -> bool:
-        """Says whether anybody waited for this answer from this sender."""
+        """Deliver a response to the matching requests, and return whether there were any."""
         waiting = [request for request in self._open.get(key, ()) if request.accepts(sender)]
         for request in waiting:
             request.unread[sender] = answer

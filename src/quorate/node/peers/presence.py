@@ -1,4 +1,5 @@
-"""The presence of peers: which are there, have said goodbye, or cannot be reached (docs/adr/networks.md)."""
+"""Tracks which peers are connected, have announced a shutdown (*goodbye*), or are unreachable
+(docs/adr/networks.md)."""
 
 from __future__ import annotations
 
@@ -8,21 +9,18 @@ from quorate.model.signing.signed_statements import ServiceState
 from quorate.model.units import Millis, NodeId
 
 FLAP_MS = 3_000
-"""A peer may be missing so long and still be drawn. Links are gone for a moment when a session opens again, and a node
-that has just started has none yet."""
+"""How long a disconnected peer can still be drawn. Links drop briefly on reconnection, and are absent at startup."""
 GOODBYE_MS = 10_000
-"""A peer that is still connected so long after its goodbye has started again, and its Hello was lost."""
+"""A peer that is still connected this long after its goodbye has restarted, and its Hello was lost."""
 WITHDRAWAL_MS = 10_000
-"""So long a peer's own word that it takes no work counts. Then the ledger's list of offers decides alone, because the
-Hello that takes the word back may be lost."""
+"""How long a peer's own report that it accepts no jobs is trusted. After that only the ledger's list of offers counts,
+because the Hello that reverses the report may be lost."""
 _NOBODY: frozenset[NodeId] = frozenset()
 
 
 class Presence:
-    """`connected` returns the present peers, and `follow` whether a peer is still being looked for.
-
-    `now` is of this node's clock, `said_ms` of the peer's.
-    """
+    """The presence of a node's peers. `connected` returns the current peers, and `follow` whether a peer is still being
+    searched for. In the methods, `now` is this node's time and `said_ms` is the peer's timestamp."""
 
     def __init__(
         self, connected: Callable[[], frozenset[NodeId]], follow: Callable[[NodeId], bool] = lambda peer: False
@@ -38,7 +36,7 @@ class Presence:
         self._services: dict[NodeId, tuple[ServiceState, Millis]] = {}
 
     def poll(self, now: Millis) -> frozenset[NodeId]:
-        """Returns the peers that have appeared since the last look."""
+        """Update the state, and return the peers that have appeared since the last call."""
         peers = self._connected()
         self._first_ms, self._polled_ms = self._first_ms or now, now
         fresh = _NOBODY
@@ -53,7 +51,7 @@ class Presence:
         return fresh
 
     def hello(self, peer: NodeId, said_ms: int, service: ServiceState = "serving") -> None:
-        """Messages may overtake each other, so only a later Hello takes a goodbye back."""
+        """Record a Hello. Messages may be reordered, so only a Hello with a later timestamp cancels a goodbye."""
         if said_ms >= self._said_ms.get(peer, 0) and service != self.service_of(peer):
             self._services[peer] = service, self._polled_ms
         if said_ms > self._said_ms.get(peer, 0):
@@ -61,7 +59,7 @@ class Presence:
             self._goodbyes.pop(peer, None)
 
     def goodbye(self, peer: NodeId, said_ms: int, now: Millis) -> bool:
-        """Returns whether this is news."""
+        """Record a goodbye, and return whether it is new, as opposed to repeated or outdated."""
         if said_ms < self._said_ms.get(peer, 0) or peer in self._goodbyes:
             return False
         self._said_ms[peer], self._goodbyes[peer] = said_ms, now
@@ -69,23 +67,23 @@ class Presence:
 
     @property
     def departed(self) -> frozenset[NodeId]:
-        """The peers that have said goodbye and have not come back."""
+        """The peers that have sent a goodbye and have not come back."""
         return frozenset(self._goodbyes)
 
     def service_of(self, peer: NodeId) -> ServiceState:
-        """What the peer has said last since this node started."""
+        """Return the state that the peer last reported, or "serving" if it has reported none."""
         return self._services[peer][0] if peer in self._services else "serving"
 
     def is_withdrawing(self, peer: NodeId) -> bool:
-        """Whether the peer has just stopped taking work, so that the ledger may still list its offer."""
+        """Return whether the peer has just stopped accepting jobs, so that the ledger may still list its offer."""
         return self.service_of(peer) != "serving" and self._polled_ms < self._services[peer][1] + WITHDRAWAL_MS
 
     def missed_since(self, peer: NodeId) -> int:
-        """When an absent peer went, or 0 if this node has never seen it."""
+        """Return the time at which an absent peer left, or 0 if this node has never seen it."""
         return self._goodbyes.get(peer, self._missed_ms.get(peer, Millis(0)))
 
     def absence(self, peer: NodeId) -> str:
-        """Why a peer should not be drawn; the text continues "it ...". Empty if it may be."""
+        """Return why a peer should not be drawn, as a phrase that follows its name, or "" if it may be drawn."""
         if peer in self._goodbyes:
             return "has said goodbye"
         if peer in self._peers or self._first_ms is None or self._follow(peer):

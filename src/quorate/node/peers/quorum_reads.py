@@ -1,8 +1,8 @@
-"""Makes one voice of the messages of validators (docs/adr/ledger.md).
+"""Combines the matching messages of validators into single messages from the ledger (docs/adr/ledger.md).
 
-Each validator answers for itself. A message reaches its readers when validators with more than a third of the power
-have sent the same, and its sender is then the address of the chain. Their checkpoints together make the proof of an
-event. Only the newest validators count. The node learns of them by handovers, which anybody may bring.
+Each validator responds separately. A message is dispatched once validators with more than a third of the voting power
+have sent it, with the chain's address as its sender. Their checkpoints together form an event's proof. Only the current
+validators count. Each new set (an *era*) is announced by a signed handover, which anybody may relay.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ ABSENT_MS = 10_000
 
 
 class HearingNode(Protocol):
-    """What quorum reads need of their node."""
+    """The part of a node that QuorumReads uses."""
 
     genesis: Genesis
     node_id: NodeId
@@ -64,7 +64,7 @@ class HearingNode(Protocol):
 
 @dataclass
 class _Poll:
-    """Who has sent one message, with their checkpoints if it is an event."""
+    """The validators that have sent one message, with their checkpoints if it is an event."""
 
     senders: set[NodeId] = field(default_factory=set)
     checkpoints: dict[NodeId, Signed] = field(default_factory=dict)
@@ -72,8 +72,8 @@ class _Poll:
 
 
 class QuorumReads:
-    """`readers` get their messages in place of the node's other readers. Under a sequencer, they only wait for its
-    handover."""
+    """Counts validators' messages. `readers` override the node's other handlers for their message types. With a
+    sequencer, they only watch for its handover."""
 
     def __init__(self, node: HearingNode, chain: Chain, store: Store) -> None:
         self.readers: dict[str, MessageHandler] = {
@@ -94,7 +94,7 @@ class QuorumReads:
             self._listen()
 
     def _listen(self) -> None:
-        """Begins to count the messages of validators. From now on, no single sender speaks for the ledger."""
+        """Start counting the messages of validators. From now on, no single sender is trusted as the ledger."""
         self._follow()
         self._next_tick.set(Millis(self._began_ms + LOOK_MS))
         self.readers |= dict.fromkeys(LEDGER_ANSWERS, self._answered) | {
@@ -106,7 +106,7 @@ class QuorumReads:
     # Counting
 
     def _count(self, sender: NodeId, *parts: bytes) -> _Poll:
-        """Whoever repeats a message that has passed begins a new poll, because the node has asked again."""
+        """Count `sender` for a message. A repeat of a dispatched message starts a new count, as it answers a retry."""
         if sender not in self._validator_history.newest.accounts:
             return _Poll()
         key = digest("validator letter", *parts)
@@ -143,7 +143,7 @@ class QuorumReads:
             self._node.dispatch(Message(self._chain.address, message.type_tag, body), turn)
 
     def _told_members(self, message: Message, turn: Turn) -> None:
-        """Validators tell of a change at different heights, so only the events are compared."""
+        """Apply agreed membership changes. Only the events are compared, as their proofs have different heights."""
         events = (proven.event for proven in decode(message.body, MemberNews).changes)
         newest = self._validator_history.newest
         agreed = [event for event in events if newest.vouched_by(self._count(message.sender, event).senders)]
@@ -152,7 +152,7 @@ class QuorumReads:
     # Eras
 
     def hand_over(self, handover: Handover, turn: Turn) -> None:
-        """Takes a handover if it is the next one. Raises PeerError if it is forged."""
+        """Apply a handover if it starts the next era. Raise PeerError if it is forged."""
         era = handover.validators.era
         if era != self._validator_history.newest.era + 1:
             return
@@ -183,7 +183,7 @@ class QuorumReads:
     def _asked(self, message: Message, turn: Turn) -> None:
         era = decode(message.body, AskHandovers).era
         for handover in self._validator_history.handovers[era : era + HANDOVERS_AT_ONCE]:
-            # A sequencer that loses its unsaved handover signs another one, so nobody may have the first.
+            # Send only after the save: a sequencer that loses an unsaved handover signs a different one.
             turn.send(message.sender, handover, after_save=True)
 
     def _greeted(self, message: Message, turn: Turn) -> None:
@@ -197,7 +197,7 @@ class QuorumReads:
             node.skewed[address] = node.skewed[message.sender]
         self._meet_ledger(turn)
 
-    # Whether the ledger goes on
+    # Liveness of the ledger
 
     def _pulse(self, message: Message, turn: Turn) -> None:
         pulse = decode(message.body, ValidatorPulse)
@@ -206,7 +206,7 @@ class QuorumReads:
             self._ask(message.sender, turn)
 
     def watch_sequencer(self) -> None:
-        """Asks for handovers soon if the sequencer cannot be reached, because it may have handed over and left."""
+        """Schedule a request for handovers if the sequencer is unreachable, as it may have handed over and left."""
         node = self._node
         if self._validator_history.has_validators or self._next_tick.is_set or self._chain.address in node.peers():
             return
@@ -214,8 +214,8 @@ class QuorumReads:
             self._next_tick.set(Millis(node.now() + LOOK_MS))
 
     def _tick(self, key: bytes, turn: Turn) -> None:
-        """If validators are missing, others may have taken over. A founder that has lost its store knows only itself.
-        Governors are the members that are most likely to be there still."""
+        """Request handovers from the governors, who are the likeliest to be online, if a validator is unreachable or no
+        other is known. A new set may have taken over, and a founder that lost its store knows only itself."""
         node = self._node
         others = set(self._validator_history.newest.accounts) - {node.node_id}
         if not others or not node.peers().issuperset(others):
@@ -225,7 +225,7 @@ class QuorumReads:
             self._next_tick.set(Millis(node.now() + LOOK_MS))
 
     def require_quorum(self) -> None:
-        """Raises LedgerHalted while the validators make no blocks, or this node hears too few of them."""
+        """Raise LedgerHalted if the validators make no blocks, or if this node reaches too few of them."""
         if not self._validator_history.has_validators:
             return
         node, newest = self._node, self._validator_history.newest

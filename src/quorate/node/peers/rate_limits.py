@@ -1,4 +1,4 @@
-"""Bounds how often one member is answered, for messages that cost it nothing and this node something."""
+"""Limits the rate of responses to each member, for requests that are cheap to send but costly to serve."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from quorate.model.units import NodeId
 
 
 class RateLimits:
-    """Each sender has `per_s` answers a second, and those of five seconds at once. Only members are heard, so the table
-    is no larger than the network."""
+    """Allows each sender `per_s` responses a second, with bursts of five seconds' worth. Only members' messages are
+    accepted, so the table is no larger than the network."""
 
     def __init__(self, now: Callable[[], int], per_s: int) -> None:
         self._now, self._per_s = now, per_s

@@ -1,2 +1,1 @@
-"""Retention: how long a node keeps things, and how it removes them. Read `expiry_index.py` first, then `sweeper.py`
-(docs/adr/networks.md)."""
+"""How long a node keeps data, and how it deletes it. Start with `expiry_index.py` (docs/adr/networks.md)."""

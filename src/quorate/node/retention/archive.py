@@ -1,7 +1,7 @@
-"""The archived records of ended machines, which outlive their blobs until a year is over.
+"""Archives the records of finished state machines, such as jobs. A record outlives its blobs, and is kept for a year.
 
-Machines that ended at about the same time have much in common: names of fields, members, checkpoints, parts of Merkle
-paths. So their remains are compressed together, as one volume. A small row for each machine names its volume.
+Records from about the same time have much in common: field names, members, checkpoints, parts of Merkle paths. So they
+are compressed together, as one *volume*. A small row for each state machine names its volume.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from quorate.node.loop.rows import own_row, pack, unpack
 from quorate.node.retention.expiry_index import YEAR_DAYS, ExpiryIndex
 
 VOLUME_BYTES = 1 << 20
-"""A volume takes no more once it has this size. To read one machine, the node unpacks its whole volume."""
+"""The size at which a volume is closed. To read one record, the node decompresses its whole volume."""
 NAME_BYTES = 16
-"""A volume is named by this much of the key of its last machine."""
+"""A volume's name is a prefix of this length of the key of its last record."""
 
 
 class ArchivedRecord(NamedTuple):
-    """What is left of one machine, and when the rest went."""
+    """The archived form of one state machine, and the time at which it was archived."""
 
     data: bytes
     since_ms: int
@@ -36,7 +36,7 @@ class Volume(msgspec.Struct, array_like=True):
 
 
 class Volumes:
-    """The remains of one kind of machine. `kind` names the rows that have the keys of these machines."""
+    """The archive for one type of state machine. Rows of the kind `kind` map each machine's key to its volume."""
 
     def __init__(self, expiry_index: ExpiryIndex, type_tag: str) -> None:
         self.kind = f"old_{type_tag}"

@@ -1,7 +1,7 @@
-"""The blobs of a node as its roles and its API see them: each use is noted in the expiry index.
+"""The blob store that a node's roles and API use. It records each use of a blob in the expiry index.
 
-So an upload or a part of a download goes although no job ever names it. And whoever was told that a blob is here can
-rely on that for a day.
+So an upload or a partial download expires even if no job ever refers to it. And a blob that was reported as present
+stays for at least a day.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ ASKED_DAYS = 1
 
 
 class DatedBlobs:
-    """A `BlobStore` around another one. `save_soon` is called when new bytes wait for their date to be saved."""
+    """Wraps a `BlobStore` to track expiry. `save_soon` requests a save of the expiry dates of new blobs."""
 
     def __init__(
         self, store: BlobStore, expiry_index: ExpiryIndex, sweeper: Sweeper, save_soon: Callable[[], None]
     ) -> None:
-        self.row_bytes_max = -1  # a put may wait for the sweeper, so it promises no place among the saves
+        self.row_bytes_max = -1  # a put may wait for the sweeper, so its order among saves is not guaranteed
         self._store = store
         self._expiry_index = expiry_index
         self._sweeper = sweeper
         self._save_soon = save_soon
 
     async def _use(self, digests: Sequence[Digest], days: int) -> None:
-        """Afterwards each blob is either missing or stays."""
+        """Extend the blobs' lifetime and await any running deletion, so that each is then either absent or kept."""
         self._expiry_index.use(blob_things(digests), days)
         await self._sweeper.until_gone(digests)
 
@@ -57,7 +57,7 @@ class DatedBlobs:
         return None if digest in self._sweeper.leaving else self._store.small(digest)
 
     async def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
-        """Peers read ranges. That is no use, or any of them could keep the disk full."""
+        """Read a range without extending the blob's lifetime. Otherwise peers could keep the disk full by reading."""
         return await self._store.read_range(digest, offset, size)
 
     async def remove(self, *digests: Digest) -> None:

@@ -1,12 +1,13 @@
-"""Notes when each row and blob of a node may go. What was never noted here is never removed.
+"""Records when each row and blob (a *thing*) of a node expires. A thing that is not recorded here is never deleted.
 
-    expiry index   days, hour, ...   the things that were noted in this hour for so many days: the index by time
-    last_use   thing, days       the last hour in which a shared thing was noted for so many days
-    holding    holder            the blobs that stay until this holder names others
-    holders    blob              how many holders name it
+    row kind   key               value
+    calendar   days, hour, ...   the things recorded in this hour with a lifetime of so many days
+    last_use   thing, days       the last hour in which a shared thing was recorded with this lifetime
+    holding    holder            the blobs that are kept until this holder replaces them
+    holders    blob              the number of its holders
 
-The rows have hour and days apart, and not their sum, so that another `keep_days` also holds for what was noted before.
-To note a thing reads nothing from the store and causes no save.
+Hour and days are stored separately, so that a changed `keep_days` also applies to earlier entries. Recording a thing
+reads nothing from the store and triggers no save.
 """
 
 from __future__ import annotations
@@ -23,28 +24,28 @@ from quorate.node.loop.rows import SideRows, beginnings, pack, unpack
 from quorate.ports import Clock
 
 Thing: TypeAlias = tuple[str, bytes]
-"""A row by its kind and key, or a blob by `BLOB` and its digest."""
+"""Identifies a row by its kind and key, or a blob by `BLOB` and its digest."""
 
 BLOB = "blob"
 YEAR_DAYS = 365
 PAGE_THINGS_MAX = 128
 REMEMBERED_MAX = 4_096
 CATCH_UP = 12
-"""The expiry index follows the wall clock at most so many times faster than time passes while the node runs. So a clock
-that is set years ahead by mistake costs half a day of old results for each hour until somebody mends it. And a year of
-the expiry index always lasts longer than the 30 days for which an agreement can be valid."""
+"""The index's time advances at most this many times faster than the monotonic clock. A wall clock that is wrongly set
+years ahead thus deletes only half a day of old results per hour. And a year of index time always lasts longer than the
+30 days for which an agreement can be valid."""
 
 
 class CalendarPage(msgspec.Struct, array_like=True):
-    """`own` things go when the page is due. `shared` things go then unless they were noted again."""
+    """Things that expire together. `own` things are always deleted, and `shared` things unless they were used again."""
 
     own: list[Thing] = []
     shared: list[Thing] = []
 
 
 class ExpiryIndex:
-    """The expiry index of one node. `usual_days` is how long a thing stays that no machine has asked for. `believed_ms`
-    is the time by which things are due; it never goes back."""
+    """The expiry index of one node. `usual_days` is the default lifetime. `believed_ms` is the index's own time,
+    against which expiry is checked; it never decreases."""
 
     def __init__(self, rows: SideRows, clock: Clock, founded_ms: int) -> None:
         self.rows = rows
@@ -60,7 +61,7 @@ class ExpiryIndex:
     # Time
 
     def hour(self) -> int:
-        """The next full hour. A wall clock that went back does not make new things old."""
+        """Return the next full hour. It is never before the index's time, in case the wall clock was set back."""
         return max(self._clock.now_ms(), self.believed_ms) // HOUR_MS + 1
 
     def catch_up(self) -> None:
@@ -72,16 +73,16 @@ class ExpiryIndex:
         self._looked_ms = self._clock.monotonic_ms()
         self.rows.put("believed", b"time", time_ms.to_bytes(8))
 
-    # Noting
+    # Recording
 
     def plan(self, things: Iterable[Thing], days: int, hour: int) -> None:
-        """Lets rows that have a single owner go `days` after `hour`."""
+        """Schedule rows that have a single owner for deletion `days` after `hour`."""
         self._spans.add(days)
         self._pages[days, hour].own += things
 
     def use(self, things: Iterable[Thing], days: int) -> None:
-        """Keeps things that others may need too for at least `days` from now."""
-        hour = self.hour() + 1  # an hour after the rows that name them, so that these always go first
+        """Keep shared things for at least `days` from now."""
+        hour = self.hour() + 1  # an hour later than the rows that refer to them, which must expire first
         if hour != self._noted_hour or len(self._noted) > REMEMBERED_MAX:
             self._noted = {}
             self._noted_hour = hour
@@ -93,7 +94,7 @@ class ExpiryIndex:
                 self.rows.put("last_use", _use_key(thing, days), hour.to_bytes(4))
 
     def hold(self, holder: bytes, blobs: Iterable[Digest]) -> None:
-        """Keeps `blobs` without a time limit, in the place of those that `holder` named before."""
+        """Keep `blobs` without a time limit, replacing those that `holder` held before."""
         row = self.rows.load("holding", holder) or b""
         before = {row[start : start + DIGEST_BYTES] for start in range(0, len(row), DIGEST_BYTES)}
         after = set[bytes](blobs)
@@ -108,7 +109,7 @@ class ExpiryIndex:
         return self.rows.load("holders", blob) is not None
 
     def write_pages(self) -> None:
-        """Turns everything that was noted since the last save into rows."""
+        """Write the entries that were recorded since the last save as calendar rows."""
         for (days, hour), page in self._pages.items():
             when = days.to_bytes(2) + hour.to_bytes(4) + self._clock.now_ms().to_bytes(8)
             for start in range(0, max(len(page.own), len(page.shared)), PAGE_THINGS_MAX):
@@ -117,11 +118,11 @@ class ExpiryIndex:
                 self.rows.put("calendar", when + blob_digest(row)[:8], row)
         self._pages.clear()
 
-    # What is due
+    # Expiry
 
     def take_due(self, keep_days: int) -> tuple[int, CalendarPage] | None:
-        """Takes a few due pages of one hour out of the expiry index. Returns this hour and the things that may go, or
-        None if nothing is due. Call it again only after the next save."""
+        """Remove a few expired pages of one hour from the index. Return that hour and the things to delete, or None if
+        nothing has expired. Call this again only after the next save."""
         for days in sorted(self._spans):
             for key, _ in self.rows.store.scan("calendar", after=days.to_bytes(2), limit=1):
                 hour = int.from_bytes(key[2:6])
@@ -142,7 +143,7 @@ class ExpiryIndex:
         return due
 
     def _end_use(self, thing: Thing, days: int, hour: int) -> bool:
-        """Ends one use of a thing. Returns whether it was the last one."""
+        """End one use of a shared thing, and return whether it can now be deleted."""
         if self.rows.load("last_use", _use_key(thing, days)) != hour.to_bytes(4):
             return False
         self.rows.put("last_use", _use_key(thing, days), None)

@@ -1,7 +1,7 @@
-"""Removes what the expiry index says is due, a small portion in each turn.
+"""Deletes the rows and blobs that have expired in the expiry index, in one small batch per turn.
 
-A portion is one save: first its blobs go, then its rows together with its pages of the expiry index. After a crash in
-between, the same pages are due again.
+Each batch is one save: its blobs are deleted first, and then its rows together with its index pages. After a crash in
+between, the same pages expire again.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from quorate.node.loop.loop_turn import Turn
 from quorate.node.retention.expiry_index import BLOB, ExpiryIndex, Thing
 
 SWEEP_EVERY_MS = 600_000
-"""Also the time from the start of a node to its first sweep. By then a machine has usually set its clock."""
+"""The interval between sweeps, and the delay of the first one. By then a machine has usually set its clock."""
 
 
 class Sweeper:
-    """The sweeper of one node. Everything stays for at least `keep_days`. `wake` asks for another turn.
+    """Deletes a node's expired data, but nothing younger than `keep_days`. `wake` requests another turn.
 
-    Each function in `needs` names things that are needed right now, however old they are. `shrinks` has a function for
-    each kind of row that leaves something behind; it gets the due keys and their hour. `leaving` has the blobs that
-    are being removed."""
+    The callbacks in `needs` list things that are still in use, however old. `shrinks` maps a kind of row to a callback
+    that archives the expired keys before deletion. `leaving` holds the blobs that are being deleted.
+    """
 
     def __init__(self, expiry_index: ExpiryIndex, keep_days: int, wake: Callable[[], None]) -> None:
         self.keep_days = keep_days
@@ -36,13 +36,12 @@ class Sweeper:
         self._saved.set()
 
     def begin(self) -> None:
-        """Lets the next turns sweep until nothing is due."""
+        """Start a sweep, which continues in the following turns until nothing is left to delete."""
         self.is_sweeping = True
         self._wake()
 
     def sweep(self, turn: Turn) -> None:
-        """Removes a portion if a sweep is under way. Call it last in a turn, when everything is noted that the turn
-        needs."""
+        """Delete one batch if a sweep is running. Call this last in a turn, after the turn has recorded its uses."""
         if not self.is_sweeping or not self._saved.is_set():
             return
         self._expiry_index.catch_up()
@@ -74,6 +73,6 @@ class Sweeper:
         self._wake()
 
     async def until_gone(self, digests: Iterable[Digest]) -> None:
-        """Waits while one of these blobs is being removed."""
+        """Wait until any running deletion of these blobs has finished."""
         if not self.leaving.isdisjoint(digests):
             await self._saved.wait()

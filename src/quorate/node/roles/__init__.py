@@ -1,1 +1,1 @@
-"""The roles of a node: one file or folder each, and a row in `node/wiring.py`."""
+"""The roles of a node. Each is a module or package here, with an entry in `node/wiring.py`."""

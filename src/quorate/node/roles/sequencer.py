@@ -1,9 +1,10 @@
 """The sequencer orders the embedded ledger, with its own clock and randomness. It makes a block from the transactions
-of each turn, saves it, and only then answers. So nothing is lost with a block that cannot be saved. After a
-leap of its clock it makes none (`ledger/clock_guard.py`).
+of each turn, saves it, and only then responds, so a failed save loses nothing that was acknowledged. After a jump of
+its clock it stops making blocks (`ledger/clock_guard.py`).
 
-Its last block hands the ledger over to validators, once the governors have approved that and its machine is ready. The
-process then starts again as the first of them (docs/adr/ledger.md)."""
+Once the governors approve and its machine is ready, its last block hands the ledger over to validators. The process
+then restarts as the first validator (docs/adr/ledger.md).
+"""
 
 from __future__ import annotations
 
@@ -49,10 +50,8 @@ def _refuse_unprepared() -> SeatKeys:
 
 
 class Sequencer(LedgerReplica):
-    """One key, one log, one order.
-
-    `load_seat_keys` returns its keys as a validator, and raises QuorateError unless its machine could start one now.
-    `on_handed_over` is called when the handover is saved and announced."""
+    """The role that orders the ledger alone. `load_seat_keys` returns its validator keys, or raises QuorateError if
+    this machine cannot start a validator now. `on_handed_over` is called when the handover is saved and announced."""
 
     name = "sequencer"
 
@@ -65,7 +64,7 @@ class Sequencer(LedgerReplica):
         self.load_seat_keys: Callable[[], SeatKeys] = _refuse_unprepared
         self.on_handed_over: Callable[[], None] = lambda: None
         self._obstacle = ""
-        self._next_handover = node.alarm("handover", lambda key, turn: None)  # the end of its turn tries again
+        self._next_handover = node.alarm("handover", lambda key, turn: None)  # only triggers a turn, whose end retries
         store = node.ports.store
         self.copier = Copier(node, store, lambda: self.state.height) if isinstance(store, JournaledStore) else None
 
@@ -79,7 +78,7 @@ class Sequencer(LedgerReplica):
         return self.copier is not None and self.copier.is_held
 
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
-        if not self._is_held:  # otherwise its submitter repeats it
+        if not self._is_held:  # otherwise the submitter retries it
             self._take(tx, submitter)
 
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
@@ -87,18 +86,18 @@ class Sequencer(LedgerReplica):
             self._take(read_transaction(signed))
 
     def _take(self, tx: AuthenticatedTx, *submitters: NodeId) -> None:
-        """The stamp is looked up now, because later messages may replace it in the book."""
+        """Queue a transaction for the next block. Copy its stamp now, as later messages may evict it from the cache."""
         self._next.stamps[tx.signed.stamp] = self.node.stamps.get(tx.signed.stamp)
         self._next.add(tx, *submitters)
 
     def _verify(self, signed: Signed) -> None:
-        """Checks the signature of quoted evidence. Its signer must be registered."""
+        """Check the signature of evidence inside a transaction. Its signer must be registered."""
         if self.state.bundle(signed.signer) is None or self._has_new_keys(signed.signer):
             raise BadSignature("the transaction's signer is not registered on the ledger", field="signer")
         self.node.envelope_codec.verify(signed)
 
     def _has_new_keys(self, signer: NodeId) -> bool:
-        """Whether an earlier block of this turn has replaced the keys with which its messages were checked."""
+        """Return whether a block of this turn has replaced the keys with which the signer's messages were verified."""
         account = self.state.accounts.get(signer)
         return bool(account and account.key_record.replaced > len(self.node.members.replacements(signer)))
 
@@ -110,7 +109,7 @@ class Sequencer(LedgerReplica):
     def on_turn_end(self, turn: Turn) -> None:
         if self._is_held:
             return
-        if not self.node.validator_history.has_validators:  # otherwise their submitters repeat them to the validators
+        if not self.node.validator_history.has_validators:  # otherwise the submitters retry with the validators
             self._order_waiting(turn)
         self._next = Submissions([], {}, defaultdict(set))
         super().on_turn_end(turn)
@@ -123,12 +122,12 @@ class Sequencer(LedgerReplica):
             self._make_blocks(now_ms, turn)
             if self.state.proposals and not self._next_handover.is_set and find_approved_handover(self.state):
                 self._hand_over(now_ms, turn)
-        if was_held and now_ms is not None:  # the closings that were put off are due again, or never were
+        if was_held and now_ms is not None:  # the clock is trusted again, so recompute what is overdue
             self.overdue = Overdue(self.state)
             self._schedule()
 
     def _hand_over(self, now_ms: int, turn: Turn) -> None:
-        """Makes the last block, or notes why it cannot. The block and the node's copy of the handover are saved
+        """Make the last block, or log why that is impossible. The block and the node's copy of the handover are saved
         together, so after a crash this process is either the sequencer or a validator."""
         self._next_handover.set(Millis(self.node.now() + HANDOVER_AGAIN_MS))
         now_ms = max(now_ms, self.records.marks.floor_ms, self.state.time_ms)
@@ -149,8 +148,7 @@ class Sequencer(LedgerReplica):
             log.info("block %d hands the ledger over to validators", self.state.height)
 
     def _sign_handover(self, now_ms: int) -> AuthenticatedTx:
-        """Returns the transaction for a block at `now_ms`. Raises QuorateError if it would fail, so that no block
-        records the attempts."""
+        """Sign the handover transaction. Raise QuorateError if it would fail, so that no block records the attempt."""
         node = self.node
         keys = self.load_seat_keys()
         validators = build_first_validators(self.state, keys, now_ms)
@@ -174,7 +172,7 @@ class Sequencer(LedgerReplica):
                 self._one_by_one(batch, now_ms, turn)
 
     def _one_by_one(self, batch: list[AuthenticatedTx], now_ms: int, turn: Turn) -> None:
-        """Applies the transactions one by one, because one of them caused an unforeseen error. That one is refused."""
+        """Apply each transaction of a batch that raised an unexpected error separately, and refuse those that raise."""
         for tx in batch:
             if not self.node.attempt(tx.signer, partial(self._make_block, [tx], now_ms), turn):
                 self.refuse_unforeseen(tx, self._next, turn)
@@ -183,12 +181,12 @@ class Sequencer(LedgerReplica):
         turn.undoing.append(
             partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
         )
-        batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their submitters repeat them
+        batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their submitters retry them
         now_ms = max(now_ms, self.records.marks.floor_ms)
         postponer = Postponer(self.proof_checks.verdicts.known)
         context = build_next_context(self.state, now_ms, self.node.ports.entropy.draw(32))._replace(judge=postponer)
         produced = produce_block(self.state, self.journal, batch, context, self._verify)
-        # A transaction whose proof has no verdict yet has changed nothing, and gets its answer in a later block.
+        # A transaction whose proof is not verified yet has changed nothing, and is decided in a later block.
         decided = []
         replies = []
         for tx, reply in zip(batch, produced.replies, strict=True):
@@ -202,10 +200,10 @@ class Sequencer(LedgerReplica):
             self.node.put(_at_once)
 
     def _go_back(self, state: State, checkpoint: Signed | None, events: int, work: int) -> None:
-        """Undoes a failed block. Nobody has been told about it."""
+        """Undo a failed block. No message about it has been sent yet."""
         self.state, self._checkpoint, self.snapshots.work = state, checkpoint, work
         self.journal.truncate(events)
 
 
 def _at_once(turn: Turn) -> None:
-    """Does nothing: the turn in which this is done makes the next block at its end."""
+    """Do nothing. Queuing this function triggers a turn, whose end makes the next block."""
