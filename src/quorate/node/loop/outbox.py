@@ -50,21 +50,21 @@ class Outbox(NamedTuple):
         skipped."""
         try:
             return self.envelope_codec.seal(messages, signed, inline_blobs)
-        except Exception as fault:
-            if ends_node(fault):
+        except Exception as error:
+            if ends_node(error):
                 raise
             if len(messages) == 1:
-                self.fault_log.note(messages[0].to, fault)
+                self.fault_log.note(messages[0].to, error)
                 return []
-        alone = [envelope for message in messages for envelope in self.sealed([message], signed, {})]
-        return [*self.envelope_codec.seal((), {}, inline_blobs), *alone]
+        singles = [envelope for message in messages for envelope in self.sealed([message], signed, {})]
+        return [*self.envelope_codec.seal((), {}, inline_blobs), *singles]
 
     async def deliver(self, envelopes: Iterable[tuple[NodeId, bytes]]) -> None:
         for peer, envelope in envelopes:
             try:
                 await self._send(peer, envelope)
-            except QuorateError as fault:
-                log.warning("could not send to %s: %s", peer.hex()[:8], fault)
+            except QuorateError as error:
+                log.warning("could not send to %s: %s", peer.hex()[:8], error)
 
     async def _send(self, peer: NodeId, envelope: bytes) -> None:
         own = self.envelope_codec.identity.node_id

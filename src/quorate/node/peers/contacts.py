@@ -34,7 +34,7 @@ class Contacts:
         self._own, self._transport, self._members = own, transport, members
         self._validator_history = validator_history
         self._peers: _Nodes = frozenset()
-        self._made_of: tuple[_Nodes, _Nodes, bool] = (frozenset(), frozenset(), False)
+        self._cache_key: tuple[_Nodes, _Nodes, bool] = (frozenset(), frozenset(), False)
         self._followed_for: tuple[object, ...] = ()
 
     @property
@@ -44,8 +44,8 @@ class Contacts:
     def peers(self, *, itself: bool) -> _Nodes:
         """Return the connected members, optionally with this node. The set is cached until its inputs change."""
         linked, members = self._transport.peers(), self._members.ids
-        if self._made_of != (linked, members, itself):
-            self._made_of = linked, members, itself
+        if self._cache_key != (linked, members, itself):
+            self._cache_key = linked, members, itself
             self._peers = linked if linked <= members else linked & members
             self._peers = self._peers | {self._own} if itself else self._peers
         return self._peers
@@ -75,11 +75,11 @@ class Contacts:
 
     async def look_for(self, members: Collection[NodeId]) -> None:
         """Wait until `peers` is accurate for `members`. This takes seconds if a newly followed member is offline."""
-        has_met_strangers = False
+        had_to_search = False
         while members := [one for one in members if self._transport.follow(one)]:
-            has_met_strangers = True
+            had_to_search = True
             await asyncio.sleep(_POLL_S)
-        if has_met_strangers:
+        if had_to_search:
             await asyncio.sleep(_GREETING_S)
 
     async def look_for_lenders(self, first: Collection[NodeId] = ()) -> None:
@@ -90,7 +90,7 @@ class Contacts:
 
     def to_notify(self, peers: _Nodes, heard: Mapping[NodeId, Millis]) -> list[NodeId]:
         """Return the peers to notify of this node's state, sorted so that simulations are deterministic."""
-        pillars = {*self._validator_history.newest.accounts}
-        if self.is_large and self._own not in pillars:
-            peers = peers.intersection((*pillars, *self._members.governors.accounts, self._own, *heard))
+        validators = {*self._validator_history.newest.accounts}
+        if self.is_large and self._own not in validators:
+            peers = peers.intersection((*validators, *self._members.governors.accounts, self._own, *heard))
         return sorted(peers)

@@ -86,7 +86,7 @@ class Membership:
         self.proposals: dict[int, Proposal] = {}
         self.on_proposal: list[Callable[[ProposalChanged, Turn], None]] = []
         for _, row in store.scan(CHANGE):
-            self._take(own_row(lambda row=row: _change_in(row)), Turn())  # type: ignore[misc]
+            self._take(own_row(lambda row=row: _decode_change(row)), Turn())  # type: ignore[misc]
         require_spoken(self.protocol)
 
     @property
@@ -124,7 +124,7 @@ class Membership:
     def heard(self, message: Message, turn: Turn) -> None:
         """Verify and apply the next changes in a MemberNews message from any sender, and acknowledge them."""
         for proven in decode(message.body, MemberNews).changes:
-            if _change_in(proven.event).number == self.known + 1:
+            if _decode_change(proven.event).number == self.known + 1:
                 self._envelope_codec.check_proven(proven, self._validator_history)
                 self.follow(proven.event, turn)
         self._acknowledge(message.sender, turn)
@@ -132,7 +132,7 @@ class Membership:
     def believe(self, events: Iterable[bytes], sender: NodeId, turn: Turn) -> None:
         """Like `heard`, but without proofs, for changes that enough validators have reported."""
         for event in events:
-            if _change_in(event).number == self.known + 1:
+            if _decode_change(event).number == self.known + 1:
                 self.follow(event, turn)
         self._acknowledge(sender, turn)
 
@@ -141,7 +141,7 @@ class Membership:
 
     def follow(self, event: bytes, turn: Turn) -> MemberChange:
         """Apply and save the next change. The caller must have verified that it comes from the ledger."""
-        change, known, ids = _change_in(event), self.known, self._ids
+        change, known, ids = _decode_change(event), self.known, self._ids
         turn.undoing.append(lambda: vars(self).update(known=known, _ids=ids))
         turn.save(CHANGE, change.number.to_bytes(8, "big"), event)
         if isinstance(change, Joined):
@@ -155,8 +155,8 @@ class Membership:
         elif isinstance(change, GovernorsChanged):
             log.info("%d of %d governors decide", change.governors.threshold, len(change.governors.members))
         elif isinstance(change, ProposalChanged):
-            for hear in self.on_proposal:
-                hear(change, turn)
+            for notify in self.on_proposal:
+                notify(change, turn)
         else:
             member = self._members.get(change.account)
             log.info("%s %s (%s)", type_tag(change), member.name if member else "a person", change.account.hex()[:8])
@@ -188,15 +188,15 @@ class Membership:
         elif isinstance(change, GovernorsChanged):
             before, self.governors = self.governors, change.governors
             turn.undoing.append(lambda: vars(self).update(governors=before))
-            for hear in self.on_governors:
-                hear(before, turn)
+            for notify in self.on_governors:
+                notify(before, turn)
         elif isinstance(change, ProposalChanged):
-            self._take_proposal(change, turn)
+            self._apply_proposal(change, turn)
         else:
-            self._take_member(change, turn)
+            self._apply_member(change, turn)
         self.known = change.number
 
-    def _take_proposal(self, change: ProposalChanged, turn: Turn) -> None:
+    def _apply_proposal(self, change: ProposalChanged, turn: Turn) -> None:
         for expired in [one for one in self.proposals.values() if one.until_ms <= change.time_ms]:
             turn.drop(self.proposals, expired.number)
         if change.is_done or not change.proposal.approvers:
@@ -204,7 +204,7 @@ class Membership:
         else:
             turn.put(self.proposals, change.proposal.number, change.proposal)
 
-    def _take_member(self, change: Joined | Removed, turn: Turn) -> None:
+    def _apply_member(self, change: Joined | Removed, turn: Turn) -> None:
         key = change.account
         if isinstance(change, Removed):
             member = self._members[key]._replace(removed_ms=change.time_ms)
@@ -254,7 +254,7 @@ def _saved_admission(store: Store, number: int) -> Joined:
     return own_row(lambda: decode(store.load(CHANGE, number.to_bytes(8, "big")) or b"", Joined))
 
 
-def _change_in(event: bytes) -> MemberChange:
+def _decode_change(event: bytes) -> MemberChange:
     return decode(event, _KINDS.get(type_tag_in(event), Removed))
 
 

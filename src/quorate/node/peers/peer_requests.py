@@ -92,8 +92,8 @@ class PeerRequests(Generic[V]):
         """Treat every message of type `kind` as a response. For custom handling, call `answered` instead."""
 
         def read(message: Message, turn: Turn) -> None:
-            answer = decode(message.body, kind)
-            self.answered(message.sender, key_of(answer), answer)
+            response = decode(message.body, kind)
+            self.answered(message.sender, key_of(response), response)
 
         self._node.read(kind, read)
 

@@ -31,7 +31,7 @@ class Presence:
         self._first_ms: Millis | None = None
         self._polled_ms = Millis(0)
         self._missed_ms: dict[NodeId, Millis] = {}
-        self._said_ms: dict[NodeId, int] = {}
+        self._stamps_ms: dict[NodeId, int] = {}
         self._goodbyes: dict[NodeId, Millis] = {}
         self._services: dict[NodeId, tuple[ServiceState, Millis]] = {}
 
@@ -52,17 +52,17 @@ class Presence:
 
     def hello(self, peer: NodeId, said_ms: int, service: ServiceState = "serving") -> None:
         """Record a Hello. Messages may be reordered, so only a Hello with a later timestamp cancels a goodbye."""
-        if said_ms >= self._said_ms.get(peer, 0) and service != self.service_of(peer):
+        if said_ms >= self._stamps_ms.get(peer, 0) and service != self.service_of(peer):
             self._services[peer] = service, self._polled_ms
-        if said_ms > self._said_ms.get(peer, 0):
-            self._said_ms[peer] = said_ms
+        if said_ms > self._stamps_ms.get(peer, 0):
+            self._stamps_ms[peer] = said_ms
             self._goodbyes.pop(peer, None)
 
     def goodbye(self, peer: NodeId, said_ms: int, now: Millis) -> bool:
         """Record a goodbye, and return whether it is new, as opposed to repeated or outdated."""
-        if said_ms < self._said_ms.get(peer, 0) or peer in self._goodbyes:
+        if said_ms < self._stamps_ms.get(peer, 0) or peer in self._goodbyes:
             return False
-        self._said_ms[peer], self._goodbyes[peer] = said_ms, now
+        self._stamps_ms[peer], self._goodbyes[peer] = said_ms, now
         return True
 
     @property

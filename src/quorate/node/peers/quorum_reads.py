@@ -79,7 +79,7 @@ class QuorumReads:
         self.readers: dict[str, MessageHandler] = {
             type_tag(Handover): lambda message, turn: self.hand_over(decode(message.body, Handover), turn),
             type_tag(AskHandovers): self._asked,
-            type_tag(ValidatorPulse): self._pulse,
+            type_tag(ValidatorPulse): self._on_pulse,
         }
         self._node = node
         self._chain = chain
@@ -98,9 +98,9 @@ class QuorumReads:
         self._follow()
         self._next_tick.set(Millis(self._began_ms + LOOK_MS))
         self.readers |= dict.fromkeys(LEDGER_ANSWERS, self._answered) | {
-            type_tag(Proven): self._proved,
-            type_tag(MemberNews): self._told_members,
-            type_tag(Hello): self._greeted,
+            type_tag(Proven): self._on_proven,
+            type_tag(MemberNews): self._on_member_changes,
+            type_tag(Hello): self._on_hello,
         }
 
     # Counting
@@ -124,7 +124,7 @@ class QuorumReads:
             poll.is_passed = True
             self._node.dispatch(message._replace(sender=self._chain.address), turn)
 
-    def _proved(self, message: Message, turn: Turn) -> None:
+    def _on_proven(self, message: Message, turn: Turn) -> None:
         proven = decode(message.body, Proven)
         signed = proven.checkpoints[0]
         if (signed.signer, signed.noun) != (message.sender, type_tag(Checkpoint)):
@@ -142,7 +142,7 @@ class QuorumReads:
             body = encode(msgspec.structs.replace(proven, checkpoints=checkpoints))
             self._node.dispatch(Message(self._chain.address, message.type_tag, body), turn)
 
-    def _told_members(self, message: Message, turn: Turn) -> None:
+    def _on_member_changes(self, message: Message, turn: Turn) -> None:
         """Apply agreed membership changes. Only the events are compared, as their proofs have different heights."""
         events = (proven.event for proven in decode(message.body, MemberNews).changes)
         newest = self._validator_history.newest
@@ -163,9 +163,9 @@ class QuorumReads:
             self._follow()
         else:
             self._listen()
-            self._node.put(self._meet_ledger)
+            self._node.put(self._notify_roles)
 
-    def _meet_ledger(self, turn: Turn) -> None:
+    def _notify_roles(self, turn: Turn) -> None:
         for role in self._node.roles:
             role.on_peer_connected(self._chain.address, turn)
 
@@ -186,7 +186,7 @@ class QuorumReads:
             # Send only after the save: a sequencer that loses an unsaved handover signs a different one.
             turn.send(message.sender, handover, after_save=True)
 
-    def _greeted(self, message: Message, turn: Turn) -> None:
+    def _on_hello(self, message: Message, turn: Turn) -> None:
         node, address = self._node, self._chain.address
         node.dispatch(message, turn)
         if message.sender not in self._validator_history.newest.accounts:
@@ -195,11 +195,11 @@ class QuorumReads:
             node.skewed.pop(address, None)
         elif message.sender in node.skewed:
             node.skewed[address] = node.skewed[message.sender]
-        self._meet_ledger(turn)
+        self._notify_roles(turn)
 
     # Liveness of the ledger
 
-    def _pulse(self, message: Message, turn: Turn) -> None:
+    def _on_pulse(self, message: Message, turn: Turn) -> None:
         pulse = decode(message.body, ValidatorPulse)
         (self._stalled.add if pulse.stalled else self._stalled.discard)(message.sender)
         if pulse.era > self._validator_history.newest.era:
@@ -229,10 +229,10 @@ class QuorumReads:
         if not self._validator_history.has_validators:
             return
         node, newest = self._node, self._validator_history.newest
-        there = node.peers() | {node.node_id}
+        online = node.peers() | {node.node_id}
         lately = {key for key in newest.accounts if node.heard.get(key, self._began_ms) + ABSENT_MS > node.now()}
-        if not newest.vouched_by((there | lately) - self._stalled):
-            absent = [seat.operator for seat in newest.seats if seat.account not in there]
+        if not newest.vouched_by((online | lately) - self._stalled):
+            absent = [seat.operator for seat in newest.seats if seat.account not in online]
             raise LedgerHalted(
                 f"too few of the {len(newest.seats)} validator(s) are voting",
                 field="validators",

@@ -68,13 +68,13 @@ class Volumes:
         row = self._rows.load(self._volume_kind, name) if name else None
         if row is None:
             return None
-        volume = own_row(lambda: _volume(row))
+        volume = own_row(lambda: _unpack_volume(row))
         return ArchivedRecord(volume.machines[key], volume.since_ms)
 
 
 @lru_cache(maxsize=8)
-def _volume(row: bytes) -> Volume:
+def _unpack_volume(row: bytes) -> Volume:
     try:
         return unpack(lzma.decompress(row), Volume)
-    except lzma.LZMAError as fault:
-        raise MalformedBytes(f"an archive volume is damaged: {fault}", field="volume") from None
+    except lzma.LZMAError as error:
+        raise MalformedBytes(f"an archive volume is damaged: {error}", field="volume") from None

@@ -52,7 +52,7 @@ class ExpiryIndex:
         self.usual_days = YEAR_DAYS
         self._clock = clock
         saved = rows.load("believed", b"time")
-        self._believe(int.from_bytes(saved) if saved else max(founded_ms, clock.now_ms()))
+        self._set_time(int.from_bytes(saved) if saved else max(founded_ms, clock.now_ms()))
         self._spans = {int.from_bytes(days) for days in beginnings(rows.store, "calendar", 2)}
         self._pages: defaultdict[tuple[int, int], CalendarPage] = defaultdict(CalendarPage)
         self._noted: dict[Thing, int] = {}
@@ -65,10 +65,10 @@ class ExpiryIndex:
         return max(self._clock.now_ms(), self.believed_ms) // HOUR_MS + 1
 
     def catch_up(self) -> None:
-        most_ms = self.believed_ms + CATCH_UP * (self._clock.monotonic_ms() - self._looked_ms)
-        self._believe(max(self.believed_ms, min(self._clock.now_ms(), most_ms)))
+        max_ms = self.believed_ms + CATCH_UP * (self._clock.monotonic_ms() - self._looked_ms)
+        self._set_time(max(self.believed_ms, min(self._clock.now_ms(), max_ms)))
 
-    def _believe(self, time_ms: int) -> None:
+    def _set_time(self, time_ms: int) -> None:
         self.believed_ms = time_ms
         self._looked_ms = self._clock.monotonic_ms()
         self.rows.put("believed", b"time", time_ms.to_bytes(8))

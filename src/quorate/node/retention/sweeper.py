@@ -52,7 +52,7 @@ class Sweeper:
             return
         hour, page = due
         for kind, shrink in self.shrinks.items():
-            shrink([key for of, key in page.own if of == kind], hour)
+            shrink([key for row_kind, key in page.own if row_kind == kind], hour)
         for kind, key in (*page.own, *self._unneeded(page.shared)):
             if kind == BLOB:
                 turn.removed.append(Digest(key))

@@ -117,7 +117,7 @@ class Sequencer(LedgerReplica):
     def _order_waiting(self, turn: Turn) -> None:
         was_held = self.clock_guard.leap_ms
         if (now_ms := self.clock_guard.poll(turn)) is None:
-            self._put_off(turn)
+            self._refuse_for_now(turn)
         else:
             self._make_blocks(now_ms, turn)
             if self.state.proposals and not self._next_handover.is_set and find_approved_handover(self.state):
@@ -159,7 +159,7 @@ class Sequencer(LedgerReplica):
             raise build_refusal_error(tried.status, tried.detail, "ledger")
         return tx
 
-    def _put_off(self, turn: Turn) -> None:
+    def _refuse_for_now(self, turn: Turn) -> None:
         for tx in self._next.transactions:
             for submitter in sorted(self._next.submitters[tx.signer + tx.id]):
                 turn.send(submitter, answer_to(tx, NOT_NOW, self.clock_guard.trouble), after_save=False)
@@ -169,9 +169,9 @@ class Sequencer(LedgerReplica):
         only_draws: list[list[AuthenticatedTx]] = [[]] if self.state.awaits_block else []
         for batch in [*split_into_batches(self._next.transactions)] or only_draws:
             if not self.node.attempt(self.node.node_id, partial(self._make_block, batch, now_ms), turn):
-                self._one_by_one(batch, now_ms, turn)
+                self._apply_separately(batch, now_ms, turn)
 
-    def _one_by_one(self, batch: list[AuthenticatedTx], now_ms: int, turn: Turn) -> None:
+    def _apply_separately(self, batch: list[AuthenticatedTx], now_ms: int, turn: Turn) -> None:
         """Apply each transaction of a batch that raised an unexpected error separately, and refuse those that raise."""
         for tx in batch:
             if not self.node.attempt(tx.signer, partial(self._make_block, [tx], now_ms), turn):
@@ -179,7 +179,7 @@ class Sequencer(LedgerReplica):
 
     def _make_block(self, batch: list[AuthenticatedTx], now_ms: int, turn: Turn) -> None:
         turn.undoing.append(
-            partial(self._go_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
+            partial(self._roll_back, self.state, self._checkpoint, len(self.journal), self.snapshots.work)
         )
         batch = [tx for tx in batch if not self._has_new_keys(tx.signer)]  # their submitters retry them
         now_ms = max(now_ms, self.records.marks.floor_ms)
@@ -197,13 +197,13 @@ class Sequencer(LedgerReplica):
                 replies.append(reply)
         self.record(produced._replace(replies=tuple(replies)), decided, self._next, turn)
         if self.state.awaits_block:
-            self.node.put(_at_once)
+            self.node.put(_trigger_turn)
 
-    def _go_back(self, state: State, checkpoint: Signed | None, events: int, work: int) -> None:
+    def _roll_back(self, state: State, checkpoint: Signed | None, events: int, work: int) -> None:
         """Undo a failed block. No message about it has been sent yet."""
         self.state, self._checkpoint, self.snapshots.work = state, checkpoint, work
         self.journal.truncate(events)
 
 
-def _at_once(turn: Turn) -> None:
+def _trigger_turn(turn: Turn) -> None:
     """Do nothing. Queuing this function triggers a turn, whose end makes the next block."""
