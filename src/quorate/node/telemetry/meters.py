@@ -1,4 +1,4 @@
-"""The metrics of one node, and their text for Prometheus. No label names a job, a person or a tenant."""
+"""A node's metrics and their Prometheus text format. No label identifies a job, a person or a tenant."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ METRICS = {
 }
 BUCKETS_MS = (5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000, 60_000, 600_000, 3_600_000)
 Reading = float | Mapping[str, float]
-"""The value of a metric, or one for each word of its label."""
+"""The value of a metric, or a mapping from each label value to the metric's value."""
 Collector = Callable[[Callable[[bytes], bool]], Awaitable[str]]
-"""Returns the text of a product's own metrics. Its argument says whether the caller may see an account."""
+"""Returns the text of a product's own metrics. Its argument tests whether the caller may see an account."""
 
 
 class Meters:
-    """A metric is counted when it happens, or has a function in `read` that runs when somebody asks."""
+    """A node's metrics. Each is either counted as events occur, or computed at scrape time by a function in `read`."""
 
     def __init__(self, read: dict[str, Callable[[], Reading]]) -> None:
         self.read = read
@@ -52,7 +52,7 @@ class Meters:
         self._buckets: dict[tuple[str, str], list[int]] = {}
 
     def count(self, name: str, word: str = "", by: int = 1) -> None:
-        """`word` comes from a fixed set in the code, never from outside."""
+        """Increase a metric. The label value `word` must come from a fixed set in the code, never from input."""
         self._sums[name][word] += by
 
     def observe(self, name: str, word: str, took_ms: int) -> None:
@@ -60,7 +60,7 @@ class Meters:
         self._buckets.setdefault((name, word), [0] * (len(BUCKETS_MS) + 1))[bisect_left(BUCKETS_MS, took_ms)] += 1
 
     def text(self, more: Mapping[str, Reading]) -> str:
-        """Prometheus' text format 0.0.4."""
+        """Return all metrics in Prometheus' text format 0.0.4."""
         readings = {**self._sums, **{name: read() for name, read in self.read.items()}, **more}
         return "".join(f"{line}\n" for name, reading in readings.items() for line in self._lines(name, reading))
 
@@ -91,6 +91,6 @@ def format_histogram(
 
 
 def by_stage(stages: object, states: Iterable[Any]) -> Reading:
-    """How many live machines are in each of the `stages`, which is a Literal."""
+    """Count the live state machines in each stage. `stages` is the Literal type that lists the stages."""
     found = Counter(state.stage for state in states)
     return {stage: found[stage] for stage in get_args(stages) if stage != "done"}

@@ -1,4 +1,4 @@
-"""Sends spans to a collector, as OTLP over HTTP with JSON. A collector that fails costs spans and nothing else."""
+"""Sends spans to a collector as OTLP over HTTP with JSON. If the collector fails, only spans are lost."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _INTERNAL, _ERROR = 1, 2
 
 
 class Collector:
-    """The collector that the environment names. Raises InvalidField."""
+    """The trace collector that `QUORATE_TRACES` configures. Invalid settings raise InvalidField."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         address = _ADDRESS.fullmatch(environment["QUORATE_TRACES"])
@@ -58,7 +58,7 @@ class Collector:
                 )
 
     def _post(self, spans: Sequence[Span], source: Mapping[str, str]) -> str:
-        """Returns why the collector has not taken them, or an empty text."""
+        """Send the spans. Return the reason for a failure, or "" on success."""
         try:
             with contextlib.closing(self._connect(self._host, timeout=ANSWER_S)) as connection:
                 connection.request("POST", self._path, _document(spans, source), {"Content-Type": "application/json"})

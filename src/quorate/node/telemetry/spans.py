@@ -1,5 +1,4 @@
-"""Spans of jobs. Their ids and the choice of traced jobs follow from the job's id, so all nodes agree on them without a
-word in any message."""
+"""Trace spans of jobs. Ids and sampling are derived from the job's id, so nodes agree on them without messages."""
 
 from __future__ import annotations
 
@@ -14,8 +13,8 @@ ROOT = b"job"
 
 
 class Span(NamedTuple):
-    """`key` names the span within its job. `parent` is the key of another span, which another node may write. The place
-    of a member has the member's id as its key."""
+    """A span. `key` identifies it within its job; for a member's span it is the member's id. `parent` is the key of the
+    parent span, which another node may emit. `facts` are the span's attributes."""
 
     job: bytes
     key: bytes
@@ -36,7 +35,7 @@ def span_id(job: bytes, key: bytes) -> bytes:
 
 
 class Telemetry(Meters):
-    """The metrics of a node, and the spans that wait for their export. It traces one job in `one_in`; 0 is none."""
+    """A node's metrics and its spans that await export. One job in `one_in` is traced; 0 disables tracing."""
 
     def __init__(self, read: dict[str, Callable[[], Reading]]) -> None:
         super().__init__(read)
@@ -44,7 +43,7 @@ class Telemetry(Meters):
         self.spans: list[Span] = []
 
     def traces(self, job: bytes) -> bool:
-        """A node that traces fewer jobs traces a part of those that the others trace."""
+        """Return whether the job is sampled. A lower rate samples a subset of the jobs that a higher rate does."""
         return self.one_in > 0 and int.from_bytes(trace_id(job)) * self.one_in < 1 << 128
 
     def add(self, spans: Iterable[Span]) -> None:

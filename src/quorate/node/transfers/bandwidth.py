@@ -1,6 +1,6 @@
-"""Holds the downloads of a job to the bandwidth that it asked for, and those of a node to the one that it offers.
+"""Limits a job's downloads to the bandwidth that it requested, and a node's downloads to the bandwidth it offers.
 
-A range is paid for when it has arrived. The download then rests until the bucket is out of debt.
+Each range is charged to a token bucket when it arrives. The download then pauses until the bucket is out of debt.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ BURST_S = 1.0
 
 
 class Bandwidth:
-    """A cap in bytes a second, for all downloads that share this object. It ends after `lasts_s`."""
+    """A limit in bytes per second for all downloads that share this object. It expires after `lasts_s`."""
 
     def __init__(self, bytes_per_s: int, lasts_s: float = float("inf")) -> None:
         self.bytes_per_s = bytes_per_s
@@ -32,21 +32,21 @@ class Bandwidth:
 
 
 def bandwidth_of(bytes_per_s: int) -> Bandwidth | None:
-    """None for zero, which means no cap."""
+    """Return a limit, or None for zero, which means unlimited."""
     return Bandwidth(bytes_per_s) if bytes_per_s else None
 
 
 def cap_of_results(state: JobState | None) -> Bandwidth | None:
-    """It ends after half of the time for delivery, so that no result that has to be paid for is lost to it."""
+    """Return the limit for a job's results. It expires halfway to the deadline, so it cannot lose a paid result."""
     if state is None or not (bytes_per_s := state.value.core.resources.bandwidth_bytes_per_s):
         return None
     return Bandwidth(bytes_per_s, state.value.core.timeouts.verify_ms / 2000)
 
 
 async def pay(cap: Bandwidth | None, size: int, is_wanted: Callable[[], bool]) -> None:
-    """Pays for `size` bytes. Returns when the debt is paid, or the download is no longer wanted."""
+    """Charge `size` bytes to `cap`, and wait until the debt is repaid or the download is no longer wanted."""
     if cap is not None:
         cap.spend(size)
-        ends_s = asyncio.get_running_loop().time() + cap.rest_s()  # later ranges of others do not hold this one up
+        ends_s = asyncio.get_running_loop().time() + cap.rest_s()  # fixed now, so later ranges add no delay
         while is_wanted() and (left_s := ends_s - asyncio.get_running_loop().time()) > 0.001:
             await asyncio.sleep(min(left_s, PAUSE_S))

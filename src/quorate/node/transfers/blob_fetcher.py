@@ -1,10 +1,10 @@
 """Fetches missing blobs in ranges, from several holders at once (docs/adr/networks.md).
 
-A download begins with the peers that announced the blob. It looks for other holders if the blob is long, or if it does
-not come. The fastest holder with a free hand gets the next range, and a late range is asked of another holder too.
-Ranges go to the disk in order, so an interrupted download continues where it stopped.
+A download starts with the peers that announced the blob, and probes others if the blob is large or does not arrive. The
+fastest holder with spare capacity gets the next request, and a late range is also requested from another holder. Ranges
+are written to disk in order, so an interrupted download resumes where it stopped.
 
-Only a whole blob can be checked. After a wrong digest the holders are asked one at a time, which shows who lied.
+Only a whole blob can be verified. After a digest mismatch, holders are tried one at a time to find the faulty one.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from quorate.ports import Blobs, Downloads, Transport
 
 RANGE_BYTES = 1 << 20
 RANGES_AHEAD = 16
-"""How many ranges may be asked for beyond those on the disk. They wait in memory, so all downloads share this."""
+"""The number of ranges that may be requested ahead of the disk. They use memory, so all downloads share this limit."""
 HOLDERS_ENOUGH = 4
 PROBES_AT_ONCE = 8
 LATE_S = 1.0
-"""When a range is late, as long as nothing is known about the speed of other holders."""
+"""The time after which a range counts as late, while the speed of the other holders is unknown."""
 ABSENCE_S_MAX = 60.0
-"""A holder that gives no answer for this long is not asked again. That is enough for a restart or a short cut."""
+"""A holder is dropped after this long without a response. That allows for a restart or a brief outage."""
 DISK_TRIES = 12
 
 
@@ -37,7 +37,7 @@ class BlobStore(Blobs, Downloads, Protocol):
 
 
 class FetchLimits(NamedTuple):
-    """The blobs of one wish together come no faster than `cap`. One above `size_max` does not come."""
+    """The limits of one `fetch` call: a bandwidth `cap` for all its blobs together, and the maximum blob size."""
 
     cap: Bandwidth | None = None
     size_max: int | None = None
@@ -47,8 +47,8 @@ _ALL = FetchLimits()
 
 
 class BlobOwner(NamedTuple):
-    """A node that claims to have a blob. Its download is kept apart under `name`. The `lenders` may send the blob on
-    that node's behalf, and are asked for `name_at_lenders`."""
+    """A node that claims to have a blob. The partial download is stored separately under `name`. The `lenders` may send
+    the blob on that node's behalf, and know it as `name_at_lenders`."""
 
     node: NodeId
     name: Digest
@@ -57,9 +57,9 @@ class BlobOwner(NamedTuple):
 
 
 class Fetcher:
-    """Downloads for one node. Jobs that need the same blob share one. Holders that nobody named have places of their
-    own, so that strangers cannot hold up a job. `line` is the bandwidth of the whole node, if its operator has
-    capped it."""
+    """Downloads blobs for a node. Jobs that need the same blob share one download. Holders that were found by probing
+    have a separate pool of request slots (*places*), so that they cannot delay a job's own sources. `line` is the
+    operator's bandwidth limit for the whole node, if any."""
 
     def __init__(self, store: BlobStore, transport: Transport, size_max: int) -> None:
         self.store = store
@@ -78,9 +78,9 @@ class Fetcher:
         absence_s: float = ABSENCE_S_MAX,
         allowed: FetchLimits = _ALL,
     ) -> tuple[Digest, ...]:
-        """Fetches all missing blobs. The `sources` have announced them, and `others` may have them too. Returns the
-        digests of those that did not come. Gives up when `wanted` returns False, and on a source that has been
-        away for `absence_s`."""
+        """Fetch the missing blobs, and return the digests of those that did not arrive. The `sources` have announced
+        them, and `others` may have them too. Give up when `wanted` returns False, and drop a source that has been
+        unreachable for `absence_s`."""
         lacking = [digest for digest in dict.fromkeys(digests) if not await self.store.has(digest)]
         size_max = min(allowed.size_max or self.size_max, self.size_max)
         in_order, waiter = sorted(others), _Waiter(wanted, allowed.cap, size_max)
@@ -92,7 +92,8 @@ class Fetcher:
     ) -> bool:
         """Fetch a blob even if it is already here, and return whether `owner` and its lenders have sent all of it.
 
-        Only jobs of that owner share the download, so nobody gains a blob from the bytes that another has sent."""
+        Only that owner's jobs share the download, so no one gains access to a blob through bytes that another sent.
+        """
         if owner.name not in self.under_way:
             target = _NamedDownload(self.store, owner.name)
             self._begin(owner.name, _Download(self, target, digest, list(owner.lenders), owner.name_at_lenders))
@@ -103,7 +104,7 @@ class Fetcher:
     async def fetch_into(
         self, store: Downloads, digest: Digest, size_max: int, sources: Sequence[NodeId], others: Sequence[NodeId]
     ) -> bool:
-        """As `fetch`, for one file that is no blob. `store` takes it and checks its digest."""
+        """Fetch one file that is not a blob into `store`, which verifies its digest. Return whether it arrived."""
         download = _Download(self, store, digest, list(others))
         download.join(sources, _Waiter(lambda: True, None, size_max), ABSENCE_S_MAX if sources else 0.0)
         try:
@@ -112,7 +113,7 @@ class Fetcher:
             download.close()
 
     async def is_sent_by(self, digest: Digest, source: NodeId) -> bool:
-        """Whether the source sends all bytes of a blob that is already here."""
+        """Return whether `source` can send every byte of a blob that is already stored here."""
         if (data := await self.store.get(digest)) is None:
             return False
         for offset in range(0, len(data), RANGE_BYTES):
@@ -153,7 +154,7 @@ class Fetcher:
             for _ in range(DISK_TRIES):
                 try:
                     return await download.run()
-                except QuorateError:  # of this node's own disk
+                except QuorateError:  # an error of this node's own disk
                     await asyncio.sleep(PAUSE_S)
             return False
         finally:
@@ -185,7 +186,7 @@ class _NamedDownload:
 class _Holder:
     places: DownloadPlaces
     name: Digest
-    """What this holder is asked for."""
+    """The name under which the blob is requested from this holder."""
     absent_since: float | None = None
     rests_until: float = 0.0
 
@@ -203,7 +204,7 @@ class _Question(NamedTuple):
 
 
 class _Download:
-    """One blob on its way. `_authors` sent what is on the disk; None stands for those of an earlier download."""
+    """A running download. `_authors` are the peers whose bytes are on disk; None marks bytes of an earlier download."""
 
     def __init__(
         self,
@@ -232,7 +233,7 @@ class _Download:
         self._one_at_a_time = False
 
     def join(self, sources: Sequence[NodeId], waiter: _Waiter, absence_s: float) -> None:
-        """One more job waits for the blob."""
+        """Add a job that waits for the blob, with its sources."""
         self._waiters.append(waiter)
         self._absence_s = max(self._absence_s, absence_s)
         for source in sources:
@@ -259,7 +260,7 @@ class _Download:
         return any(waiter.is_wanted() for waiter in self._waiters)
 
     def _cap(self) -> Bandwidth | None:
-        """That of the fastest job that waits, so that no job can slow down another."""
+        """Return the highest bandwidth limit among the waiting jobs, so that no job can slow down another."""
         caps = [waiter.cap for waiter in self._waiters if waiter.is_wanted()]
         return max(caps, key=lambda cap: cap.bytes_per_s if cap else float("inf"), default=None)
 
@@ -282,7 +283,7 @@ class _Download:
         self._offset = self._target.received(self._digest)
         self._authors = {None} if self._offset else set()
 
-    # Questions
+    # Requests
 
     def _look_for_holders(self) -> None:
         if self._holders and not self._offset and self._now() < self._began + LATE_S:
@@ -293,7 +294,8 @@ class _Download:
             self._probes[asyncio.ensure_future(self._ranges.holds(peer, self._name_at_others))] = peer
 
     def _ask(self) -> None:
-        """Nobody says how long a blob is. So the first range is asked for alone, and a short range is the last."""
+        """Request the next ranges. The size is unknown, so the first is requested alone and a short one ends the
+        blob."""
         may_hurry = self._offset and not (self._fetcher.line or self._cap())
         ahead = max(1, RANGES_AHEAD // max(1, len(self._fetcher.under_way))) if may_hurry else 1
         holders = list(self._holders)[: 1 if self._one_at_a_time else None]
@@ -307,7 +309,7 @@ class _Download:
                 self._asked[asyncio.ensure_future(asked)] = _Question(peer, offset, self._now())
 
     def _may_ask(self, peer: NodeId, offset: int) -> bool:
-        """Whether the holder has a free hand, and all others that were asked for this range are late."""
+        """Return whether the holder can take another request, and all other requests for this range are late."""
         now, asked = self._now(), self._asked.values()
         in_hand = sum(one.holder == peer for one in asked)
         if now < self._holders[peer].rests_until or in_hand >= self._ranges.depth(peer):
@@ -322,7 +324,7 @@ class _Download:
         except QuorateError as fault:
             return fault
 
-    # Answers
+    # Responses
 
     def _take_answers(self) -> None:
         for probe in [probe for probe in self._probes if probe.done()]:
@@ -341,7 +343,7 @@ class _Download:
                     self._parts.setdefault(question.offset, (question.holder, part))
 
     def _unanswered(self, question: _Question) -> None:
-        """The link may be cut, or the peer may be restarting. It goes to the end of the line."""
+        """Move an unresponsive holder to the end of the queue, as it may be restarting. Drop it after `_absence_s`."""
         holder = self._holders.pop(question.holder)
         if holder.absent_since is None:
             holder.absent_since = self._now()
@@ -350,7 +352,7 @@ class _Download:
             self._holders[question.holder] = holder
 
     async def _store(self) -> bool:
-        """Writes the ranges whose turn it is. Returns True once the blob is whole and right."""
+        """Write the ranges that are next in order. Return True once the blob is complete and verified."""
         while self._offset in self._parts:
             author, part = self._parts.pop(self._offset)
             self._authors.add(author)

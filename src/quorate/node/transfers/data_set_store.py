@@ -1,13 +1,12 @@
-"""The data sets on the disk of one node, and when each of them goes.
+"""Stores the data sets of one node, and decides when each is removed. No set is removed while a job needs it.
 
-A set that a user of this node has added is *held*: it stays until the user removes it. A set that a provider has
-fetched stays for a week after its last job, or until another set needs the room. No set goes while a job needs it.
-The jobs of one organisation may need one set, or several in half of the room. Who has most makes room first.
-The large files of a result are a set that is *kept*: it stays until it is dropped or its time is over, and makes
-room for another set only once it is a *spare*, which its requester has fetched.
+- A *held* set was added by a user of this node, and stays until the user removes it.
+- A set that a provider has fetched stays for a week after its last job, or until another set needs the space.
+- A *kept* set holds the large files of a result, and stays until it is dropped or expires. It can be evicted only
+  once its requester has fetched it, which makes it a *spare*.
 
-The store saves its rows itself and not in a turn. So a full disk is an error for the one who asked, and the node goes
-on.
+The jobs of one organisation may use one set of any size, or several sets in half of the space. The organisation that
+stores the most is evicted first. Rows are saved outside of turns, so a full disk fails the caller but not the node.
 """
 
 from __future__ import annotations
@@ -49,8 +48,8 @@ _FIX = "remove a data set with `quorate data remove NAME`, free some disk space,
 
 
 class ShelvedSet(msgspec.Struct, frozen=True, omit_defaults=True):
-    """`until_ms` is how long the set stays if nobody holds it. It takes the share of the `organisation` that has
-    used it last, if that has a cap."""
+    """A stored set. Unless it is held, it expires at `until_ms`. It counts against the share of `organisation`, which
+    is its last user if that user has a quota."""
 
     size_bytes: int
     until_ms: int
@@ -58,7 +57,7 @@ class ShelvedSet(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class KeepTerms(NamedTuple):
-    """How long a result is kept, which peer may ask for its list and release it, and whose share it takes."""
+    """A result's expiry time, the peer that may list and release it, and the organisation whose share it uses."""
 
     until_ms: int
     reader: bytes = b""
@@ -75,13 +74,14 @@ class KeptSet(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class DataStore:
-    """Sets are named by their public digests. `held` has the set of each holder. Each function in `needs` names the
-    sets that jobs need right now."""
+    """The stored sets, by public digest. `held` maps each holder to its set. Each function in `needs` returns sets that
+    jobs currently need."""
 
     def __init__(self, chunks: Chunks, store: Store, clock: Clock, keep_days: int) -> None:
         self.chunks = chunks
         self.offered_bytes = 0
-        """The most that a provider stores for the jobs of others, or 0 for no limit. Its owner's sets do not count."""
+        """The limit on the bytes that a provider stores for others' jobs, or 0 for none. Its owner's sets do not
+        count."""
         self.needs: list[Callable[[], Iterable[DataUse]]] = []
         self.sets = {Digest(key): unpack(row, ShelvedSet) for key, row in store.scan(_SET)}
         self.held = {holder: Digest(row) for holder, row in store.scan(_HOLDER)}
@@ -89,26 +89,26 @@ class DataStore:
         self._here = {data: chunks.numbers(data) for data in self.sets}
         self._sent = {key: int.from_bytes(row) for key, row in store.scan(_SENT)}  # a bit for each chunk
         self.sent_until: LRUCache[tuple[bytes, Digest], int] = LRUCache(SETS_MAX)
-        """Where the last range ended that a peer has fetched of a set. It only serves to show progress."""
+        """The end offset of the last range that each peer fetched of each set. It is used only to show progress."""
         self._store = store
         self._clock = clock
         self._fetched_ms = max(FETCHED_DAYS, keep_days) * DAY_MS
         self._changing = asyncio.Lock()
 
-    # What is here
+    # Queries
 
     def missing(self, use: DataUse, space: bytes = b"") -> list[int]:
-        """The numbers of the chunks that are not on the disk, or that this tenant has not sent."""
+        """Return the numbers of the chunks that are not on disk, or that the tenant of `space` has not uploaded."""
         here = self.chunks.numbers(use.digest)
         shown = {number for number in here if self.shows(space, use.digest, number)}
         return [number for number in range(chunk_count(use.size_bytes)) if number not in shown]
 
     def shows(self, space: bytes, data: Digest, number: int) -> bool:
-        """A tenant sees only the chunks that it has sent, because anybody may know a list of digests."""
+        """Return whether `space` may see a chunk. A tenant must have uploaded it, since anyone may know its digest."""
         return not space or bool(self._sent.get(data + space, 0) >> number & 1)
 
     def chunk_digest(self, data: Digest, number: int) -> Digest:
-        """The digest of a chunk of a held set. Empty if there is no such chunk."""
+        """Return the digest of a chunk of a held set, or b"" if there is no such chunk."""
         row = self._store.load(_DIGESTS, data) or b""
         return Digest(row[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES])
 
@@ -122,7 +122,7 @@ class DataStore:
         return sum(stored_bytes(self.sets[data].size_bytes) for data in owed)
 
     async def is_sound(self, data: Digest, number: int, digest: Digest) -> bool:
-        """Whether the chunk is here and has this digest. Removes it if it is damaged."""
+        """Return whether the chunk is stored and has this digest. Remove it if it is damaged."""
         async with self._changing:
             chunk = await asyncio.to_thread(self.chunks.read, data, number, 0, SEALED_CHUNK_BYTES + 1)
             if chunk is not None and await asyncio.to_thread(blob_digest, chunk) == digest:
@@ -134,17 +134,16 @@ class DataStore:
     def read_range(
         self, address: Digest, offset: int, size: int, may_download: Callable[[Digest], bool]
     ) -> bytes | None:
-        """Answers a peer, for which the chunks of a set are one long blob. It has to know the address, which only
-        members learn. A range ends with its chunk."""
+        """Serve a range to a peer, as if the set's chunks were one blob. The range is cut at the end of its chunk. The
+        peer must know the set's secret `address`, which only members learn."""
         data = public_digest(address)
         is_lent = data in self.sets and may_download(data)
         return self.chunks.read(data, *divmod(offset, SEALED_CHUNK_BYTES), size) if is_lent else None
 
-    # What comes
+    # Adding sets
 
     async def hold(self, holder: bytes, chunks: ChunkList) -> None:
-        """Keeps a set for `holder`, in the place of its earlier one. Raises DiskFull, and then the earlier one
-        stays."""
+        """Hold a set for `holder`, replacing its earlier one. On DiskFull, the earlier set stays."""
         use = use_of(chunks)
         async with self._changing:
             if holder not in self.held and len(self.held) >= SETS_MAX:
@@ -155,14 +154,14 @@ class DataStore:
         await self.sweep()
 
     async def expect(self, use: DataUse, organisation: str = "") -> None:
-        """Takes a set that a job needs, before its chunks are fetched. Raises DiskFull and QuotaReached."""
+        """Register a set that a job needs, before its chunks are fetched. Raise DiskFull or QuotaReached."""
         async with self._changing:
             until_ms = self._clock.now_ms() + self._fetched_ms
             await self._admit(use, until_ms, (), organisation, is_for_others=True)
 
     async def keep(self, name: bytes, chunks: ChunkList, terms: KeepTerms, freed_bytes: int = 0) -> None:
-        """Keep the set of a result under `name`, in the place of an earlier one. The caller frees `freed_bytes` of the
-        disk while it stores the chunks. Raises DiskFull and QuotaReached."""
+        """Keep a result's set under `name`, replacing any earlier one. The caller promises to free `freed_bytes` of
+        disk space while it stores the chunks. Raise DiskFull or QuotaReached."""
         use = use_of(chunks)
         if name in self.kept and self.kept[name].data != use.digest:
             await self.drop_kept(name)
@@ -173,7 +172,7 @@ class DataStore:
             self.kept[name] = kept
 
     def _require_share(self, use: DataUse, organisation: str, idle: list[Digest]) -> None:
-        """A single set may have all the room, because the offer has promised it."""
+        """Raise QuotaReached above the organisation's share. A single set may use all the space that was offered."""
         busy = (self.sets[data] for data in self.sets.keys() - {use.digest, *idle})
         sizes = [use.size_bytes, *(one.size_bytes for one in busy if one.organisation == organisation)]
         share = (self._room() + sum(map(self._bytes_of, self.sets))) // 2
@@ -182,7 +181,7 @@ class DataStore:
             raise QuotaReached(f"your organisation's jobs need more than its share for data sets here: {limit}")
 
     def _of_largest(self, idle: list[Digest], weight: Callable[[Digest], int]) -> list[Digest]:
-        """The idle sets of the organisation whose sets weigh most."""
+        """Return the idle sets of the organisation whose sets have the largest total `weight`."""
         totals = Counter[str]()
         for data, shelved in self.sets.items():
             totals[shelved.organisation] += weight(data)
@@ -199,7 +198,7 @@ class DataStore:
         *,
         is_for_others: bool = False,
     ) -> None:
-        """Removes no set for the sake of bytes that are only announced, because these may never come."""
+        """Register a set if it can fit. Space is freed only when its chunks arrive, because they may never do so."""
         data, idle = use.digest, self._idle(use.digest)
         if data in self.sets:
             self._here[data] = self.chunks.numbers(data)
@@ -224,8 +223,7 @@ class DataStore:
         self._here.setdefault(data, set())
 
     async def put(self, data: Digest, number: int, chunk: bytes, space: bytes = b"") -> None:
-        """Stores a chunk that the caller has checked, and removes idle sets if it needs their room. Raises DiskFull or
-        WorldError."""
+        """Store a chunk that the caller has verified, evicting idle sets if needed. Raise DiskFull or WorldError."""
         async with self._changing:
             if data not in self.sets:
                 raise WorldError(
@@ -252,9 +250,9 @@ class DataStore:
         make: Callable[[int], Awaitable[bytes]],
         reserve: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
     ) -> None:
-        """Make the chunks one after the other, and store each while the next one is made.
+        """Call `make` for each chunk in turn, and store each chunk while the next one is made.
 
-        A chunk is in memory only inside `reserve`. An error of `make` or `put` is raised when nothing is under way.
+        A chunk is in memory only inside `reserve`. An error of `make` or `put` is raised after all work has stopped.
         """
         waiting = deque(numbers)
         making = asyncio.Lock()
@@ -300,10 +298,10 @@ class DataStore:
         shorter = SEALED_CHUNK_BYTES - sealed_chunk_bytes(size, last) if last in here else 0
         return len(here) * SEALED_CHUNK_BYTES - shorter
 
-    # What goes
+    # Removing sets
 
     async def release(self, holder: bytes) -> None:
-        """Ends the hold. The chunks go first, because a full disk has no room even to delete a row."""
+        """End a hold. The chunks are deleted first, because a full disk has no room even to delete a row."""
         async with self._changing:
             data = self.held.pop(holder, None)
             if data is not None and data in self._idle():
@@ -312,7 +310,7 @@ class DataStore:
                 await self._store.save([Row(_HOLDER, holder, None)])
 
     async def keep_as_spare(self, name: bytes, for_ms: int) -> None:
-        """Let the set of a result go after `for_ms`, or as soon as another set or the disk needs its room."""
+        """Mark a result's set for removal after `for_ms`, or earlier if its space is needed."""
         async with self._changing:
             if (kept := self.kept.get(name)) is None:
                 return
@@ -336,7 +334,7 @@ class DataStore:
                 log.warning("the large files of a result could not be deleted; a later cleanup will retry: %s", fault)
 
     async def sweep(self) -> None:
-        """Removes the idle sets that are old, and further ones while the disk is nearly full."""
+        """Remove the expired idle sets, and further idle sets while the disk is nearly full."""
         for name in [name for name, kept in self.kept.items() if kept.until_ms <= self._clock.now_ms()]:
             await self.drop_kept(name)
         async with self._changing:
@@ -350,7 +348,7 @@ class DataStore:
         return self.sets[data].until_ms <= self._clock.now_ms() or self._room(is_for_others=True) < 0
 
     def _idle(self, *spared: Digest) -> list[Digest]:
-        """The sets that may go, the one with the oldest use first."""
+        """Return the sets that may be removed, least recently used first."""
         needed = {*spared, *self.held.values(), *(use.digest for needs in self.needs for use in needs())}
         needed.update(kept.data for kept in self.kept.values() if not kept.is_spare)
         return sorted(self.sets.keys() - needed, key=lambda data: (self.sets[data].until_ms, data))

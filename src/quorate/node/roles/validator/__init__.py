@@ -1,1 +1,1 @@
-"""A validator keeps the ledger in the order that a consensus engine gives it (docs/adr/ledger.md)."""
+"""The validator role, which applies transactions in the order that a consensus engine decides (docs/adr/ledger.md)."""

@@ -1,4 +1,4 @@
-"""The committed state that validators agree on after a block of their engine, and its app hash."""
+"""The state that validators agree on after each block of the consensus engine, and its app hash."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _ROW = ("standpoint", b"newest")
 
 
 class Offered(msgspec.Struct, frozen=True):
-    """A snapshot for newcomers. `index` is the digest of its first chunk, which has the digests of the others."""
+    """A snapshot for new validators. `index` is the digest of its first chunk, which lists the other digests."""
 
     height: int = 0
     time_ms: int = 0
@@ -23,9 +23,12 @@ class Offered(msgspec.Struct, frozen=True):
 
 
 class CommittedState(msgspec.Struct, frozen=True):
-    """`ledger` is the running digest of the ledger. `eras` vote for this block and the next two. `block` is the hash of
-    this block if the next one must show its votes. `accused` are slashed when the ledger goes on. The height is left
-    out, so that an empty block changes nothing and the engine can rest."""
+    """The agreed state after a block. It has no height, so an empty block changes nothing and the engine can idle.
+
+    `ledger` is the ledger's running digest. `eras` numbers the validator sets that vote for this block and the next
+    two. `block` is this block's hash if the next block must include its votes. `coin` is the validators' shared
+    randomness key. The `accused` validators are slashed in the next block that the ledger applies.
+    """
 
     ledger: bytes
     eras: tuple[int, int, int] = (0, 0, 0)

@@ -1,7 +1,8 @@
 """The ledger as the application of a consensus engine (`ports.Application`).
 
-The ledger counts its own blocks: one of the engine in which nothing happens makes none. `finalize` changes the state in
-memory and collects rows and messages in a turn, and `commit` gives that turn to the node.
+The ledger numbers its blocks separately, because an empty engine block produces no ledger block. `finalize` changes the
+state in memory and collects rows and messages in a turn, and `commit` passes that turn to the node. Random draws use a
+*coin*: a random value that is combined from the shares in the validators' votes.
 """
 
 from __future__ import annotations
@@ -35,13 +36,13 @@ from quorate.node.roles.validator.state_sync import ArrivingSnapshot, OfferedSna
 log = logging.getLogger("quorate.node")
 
 BLOCK_BYTES_MAX = 8 * MIB
-"""Entries of this size always fit into a stored block."""
+"""Entries with this total size always fit into a stored block."""
 ENTRY_FRAME_BYTES = 8
-"""What the engine adds to each entry."""
+"""The overhead that the engine adds to each entry."""
 
 
 class LedgerApplication:
-    """`height` is the engine's last committed block. `committed` is called in the turn that saves a block."""
+    """Applies blocks. `height` is the last committed engine block; `committed` runs in the turn that saves one."""
 
     def __init__(self, replica: LedgerReplica, draw_seed: bytes, committed: Callable[[Turn], None]) -> None:
         self._replica = replica
@@ -58,14 +59,14 @@ class LedgerApplication:
 
     @property
     def is_saved(self) -> bool:
-        """Whether the node has the rows of the present state."""
+        """Whether the rows of the current state have been passed to the node for saving."""
         return self._decided is None
 
     async def info(self) -> Agreed:
         if self._saving:
             await asyncio.shield(self._saving)
         state = self._replica.state
-        # After a sequencer, a newcomer knows no voters until it has a snapshot.
+        # If the network began with a sequencer, a new validator learns the voters only from a snapshot.
         first = state.council.voters(0) if state.has_validators and not self.height else ()
         return Agreed(self.height, agreed_hash(pack(self._point)), first)
 
@@ -83,13 +84,13 @@ class LedgerApplication:
         return VotedBlock(self._node.network, self._replica.state.council, era, self._point.coin, (height, block))
 
     def _tossed(self, entries: Sequence[bytes]) -> Tossed:
-        """Raises PeerError if a block that must show the votes for the last one does not begin with them."""
+        """Compute the coin from the block's first entry. Raise PeerError if the required votes are not there."""
         if not self._point.block:
             return Tossed(self._point.coin)
         return self._voted(self.height, self._point.block).toss_coin(b"".join(entries[:1]))
 
     def _waits(self, tossed: Tossed) -> bool:
-        """Whether the ledger stands still in this block, because it has to draw first and the coin is not ready."""
+        """Return whether the ledger must skip this block, because a draw is pending and the coin is not ready."""
         return self._replica.state.awaits_block and tossed.entropy is None
 
     async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
@@ -106,7 +107,7 @@ class LedgerApplication:
         return chosen
 
     async def process(self, proposal: Proposal) -> bool:
-        """A bad entry is no reason to refuse a block: `finalize` leaves it out."""
+        """Return whether to accept a proposal. Invalid entries do not matter, because `finalize` skips them."""
         try:
             tossed = self._tossed(proposal.entries)
         except PeerError as fault:
@@ -125,7 +126,7 @@ class LedgerApplication:
     # Blocks
 
     async def finalize(self, decided: Proposal) -> Agreed:
-        """The work goes on if the engine ends meanwhile, so a block is applied once."""
+        """Apply a decided block. The work survives a restart of the engine, so each block is applied only once."""
         self._decided = self._decided or asyncio.ensure_future(self._finalize(decided))
         return (await asyncio.shield(self._decided))[0]
 
@@ -138,14 +139,14 @@ class LedgerApplication:
             context = build_next_context(self._replica.state, decided.time_ms, tossed.entropy or bytes(32))
             offered, accused = await self._apply(decided, context._replace(offenders=accused), turn), ()
         state, (_, era, next_era) = self._replica.state, before.eras
-        # If this block has changed the coin, its own votes were made for the old one.
+        # If this block has changed the coin's key, its votes are useless, because they were made for the old key.
         votes_count = tossed.coin == before.coin and (state.awaits_block or not tossed.coin.of(era))
         block = decided.hash if votes_count else b""
         point = CommittedState(state.digest, (era, next_era, state.council.era), block, offered, tossed.coin, accused)
         return Agreed(decided.height, agreed_hash(pack(point)), state.council.changes_since(next_era)), point, turn
 
     async def _apply(self, decided: Proposal, context: BlockContext, turn: Turn) -> Offered:
-        """Returns the newest snapshot for newcomers."""
+        """Apply the block's transactions, write a snapshot if one is due, and return the newest snapshot."""
         replica = self._replica
         day = replica.state.time_ms // DAY_MS
         for offender in context.offenders:
@@ -153,12 +154,12 @@ class LedgerApplication:
         submissions = self._submissions(decided.entries[bool(self._point.block) :])
         verdicts = replica.proof_checks.verdicts
         verify = partial(self._reader.signers.check_quoted, replica.state, submissions.stamps)
-        with contextlib.suppress(Exception):  # the block meets the error again
+        with contextlib.suppress(Exception):  # producing the block raises the error again
             await verdicts.verify_block(replica.state, submissions.transactions, context, verify)
         produced = self._produce(submissions, context._replace(judge=verdicts.judge), verify, turn)
         replica.record(produced, submissions.transactions, submissions, turn)
         if decided.time_ms < self._node.ports.clock.now_ms() - 2 * CLOCK_SKEW_MS_MAX:
-            turn.later.clear()  # this node catches up, and nobody waits for these answers
+            turn.later.clear()  # this node is catching up, so no one waits for these responses
         state, offered = replica.state, self._point.offered
         if state.time_ms // DAY_MS > day or _admits_validator(produced, submissions):
             content = await asyncio.to_thread(pack_snapshot, replica.state_to_pack(), replica.journal.edge())
@@ -185,7 +186,7 @@ class LedgerApplication:
 
     def _produce(self, submissions: Submissions, context: BlockContext, verify: Verify, turn: Turn) -> Produced:
         state, journal = self._replica.state, self._replica.journal
-        with contextlib.suppress(Exception):  # the search for its cause meets the error again
+        with contextlib.suppress(Exception):  # the search for the failing transaction raises it again
             return produce_block(state, journal, submissions.transactions, context, verify)
         journal.truncate(state.events)
         submissions.transactions[:] = self._harmless(submissions, context, verify, turn)
@@ -194,7 +195,8 @@ class LedgerApplication:
     def _harmless(
         self, submissions: Submissions, context: BlockContext, verify: Verify, turn: Turn
     ) -> list[AuthenticatedTx]:
-        """Refuses the transactions that cause an unforeseen error, which would otherwise end all validators."""
+        """Return the transactions that raise no unexpected error. Refuse the others, which would crash all
+        validators."""
         begun, harmless = begin_block(self._replica.state, context), []
         state = begun.applied.state if begun else self._replica.state
         for tx in submissions.transactions:
@@ -221,7 +223,7 @@ class LedgerApplication:
         self.height = agreed.height
         self._point = point
         self._node.attempt(self._node.node_id, self._committed, turn)
-        # The engines have decided, so the answers are true even if this node loses the block.
+        # The block is decided, so send the responses before the save: they hold even if this node loses the block.
         collected.now, collected.later = collected.now + collected.later, []
         turn.take(collected)
         for row in (point.row(agreed.height), *offer):
@@ -271,7 +273,7 @@ def _admits_validator(produced: Produced, submissions: Submissions) -> bool:
 
 
 def _reason(fault: Exception) -> str:
-    """Raises the error again if it comes from this node's disk, and not from the bytes."""
+    """Return a short description of the error. Re-raise it if it comes from this node's disk, not from the input."""
     if ends_node(fault):
         raise fault
     return f"{type(fault).__name__}: {fault}"[:200]

@@ -1,4 +1,4 @@
-"""Carries the questions of one consensus engine to another over the mesh (`ports.Colleagues`)."""
+"""Carries requests between the consensus engines of validators over the mesh (`ports.Colleagues`)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 
 ANSWER_S = 3.0
-"""The engine waits 5 s for a header, and one silent colleague must not use them up."""
+"""The request timeout. The engine waits 5 s for a header, and one unresponsive peer must not use up that time."""
 QUESTIONS_AT_ONCE = 8
 
 Answering = Callable[[NodeId, bytes], Awaitable[bytes]]
@@ -25,11 +25,11 @@ Answering = Callable[[NodeId, bytes], Awaitable[bytes]]
 class EngineLink:
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._requests = PeerRequests[EngineAnswer](node, again_s=ANSWER_S)  # so each is sent once
+        self._requests = PeerRequests[EngineAnswer](node, again_s=ANSWER_S)  # so no request is resent
         self._answering: Counter[NodeId] = Counter()
 
     def known(self) -> frozenset[NodeId]:
-        """A removed validator counts until it has handed over, because the others may need its votes for that."""
+        """Return the other validators. A removed one counts until its handover, which may need its votes."""
         node = self._node
         members = (one.account for one in node.members.all() if one.role == VALIDATOR and not one.removed_ms)
         return frozenset((*members, *node.validator_history.newest.accounts)) - {node.node_id}

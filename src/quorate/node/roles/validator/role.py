@@ -1,5 +1,5 @@
-"""A validator passes the transactions of nodes to its engine, and answers when the engines have ordered them. It also
-takes its seat, signs its successors, and tells the nodes whether the ledger goes on."""
+"""The validator role: passes transactions to the consensus engine, and responds once they are ordered. It also applies
+for a *seat* (the right to vote), endorses the next validator set, and reports whether the ledger has stalled."""
 
 from __future__ import annotations
 
@@ -46,27 +46,28 @@ log = logging.getLogger("quorate.node")
 
 PULSE_MS = 2_000
 ALONE_MS = 5_000
-"""A validator calls the ledger stalled if it has had neither a block nor enough other validators for so long."""
+"""A validator reports a stall after this long with neither a block nor a connected quorum of validators."""
 NO_BLOCK_MS = 45_000
-"""It also does if it has had no block for so long, whomever it reaches."""
+"""It also reports a stall after this long without a block, however many validators are connected."""
 CAUGHT_UP_S = 0.25
 ASK_AGAIN_MS = 30_000
 CLOSE_AGAIN_MS = 15_000
 UNDER_WAY_BLOCKS, UNDER_WAY_MAX = 4, 65_536
-"""A transaction that is in none of so many blocks counts as lost."""
+"""A transaction that appears in none of the next `UNDER_WAY_BLOCKS` blocks counts as lost."""
 WASTE_BYTES_MAX = 128 * MIB
 FORGIVEN_BYTES_PER_S = 4_096
 COPIES_FORGIVEN = 4
-"""An accepted transaction also makes up for its repetitions, so the budget grows with honest work."""
+"""An accepted transaction is refunded this many times, which covers its retries and rewards valid work."""
 CHARGES_MAX = 65_536
 BLOCK_LAG_MS = 15_000
 
 
 class WasteBudget:
-    """Limits the bytes that a submitter puts into the engine's blocks in vain (docs/adr/ledger.md).
+    """Limits the block space that a submitter wastes on refused or repeated transactions (docs/adr/ledger.md).
 
-    A validator charges what it passes on itself, and gives it back when the ledger accepts it. It never charges for
-    what it finds in a block, because another validator can name any submitter there."""
+    A validator charges for the bytes that it forwards itself, and refunds them when the ledger accepts them. It never
+    charges for the contents of a block, because another validator could name any submitter there.
+    """
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
@@ -77,7 +78,7 @@ class WasteBudget:
         return self._debt(submitter) >= WASTE_BYTES_MAX
 
     def charge(self, submitter: NodeId, batch: Sequence[AuthenticatedTx], entry_bytes: int) -> None:
-        """The transactions share the bytes of their entry by their sizes."""
+        """Charge the submitter for an entry, whose bytes are divided among its transactions by their sizes."""
         self._add(submitter, entry_bytes)
         bodies = sum(len(tx.signed.body) for tx in batch)
         for tx in batch:
@@ -96,7 +97,7 @@ class WasteBudget:
 
 
 class Validator(LedgerReplica):
-    """`draw_seed` is the secret of its shares of draws. `refusal` says why the ledger gives it no seat."""
+    """A ledger replica that votes. `draw_seed` is its secret for draws; `refusal` is why it was denied a seat."""
 
     name = "validator"
 
@@ -108,7 +109,7 @@ class Validator(LedgerReplica):
         pace: HistorySettings = USUAL_PACE,
         kernel: Callable[[], KernelTime] = silent_kernel,
     ) -> None:
-        # A newcomer may not know yet that the sequencer has handed over, but it is no member in another role.
+        # A new validator may not yet know of the sequencer's handover, so refuse only members with another role.
         own = node.members.get(node.node_id)
         if not node.validator_history.has_validators and own is not None and own.role not in (self.name, "sequencer"):
             raise InvalidField(
@@ -119,7 +120,7 @@ class Validator(LedgerReplica):
         super().__init__(node, pace)
         self.consensus = consensus
         self.clock_guard = ClockGuard(node, lambda: self.state.time_ms, kernel)
-        # The time of a block is the median of over two thirds of the votes. A third of them cannot choose it.
+        # Block time is the median of over two thirds of the votes, so only a clock with over a third can set it.
         seats = {seat.account: seat.power for seat in node.validator_history.newest.seats}
         self.clock_guard.holds = 3 * seats.get(node.node_id, 0) > sum(seats.values())
         self.application = LedgerApplication(self, draw_seed, self._committed)
@@ -143,7 +144,7 @@ class Validator(LedgerReplica):
         self.node.spawn(self._run_engine())
 
     async def _run_engine(self) -> None:
-        """The engine reads the clock itself, so only its start can be held."""
+        """Start the engine once the clock is plausible. It reads the clock itself, so it cannot be paused later."""
         while self.clock_guard.leap_ms:
             await asyncio.sleep(CAUGHT_UP_S)
         self.clock_guard.holds = False
@@ -153,9 +154,10 @@ class Validator(LedgerReplica):
     # Transactions
 
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
-        """Transactions under one stamp make one entry, so all validators make the same entry of an envelope.
+        """Queue a transaction for the engine. Those with one stamp form one entry, which is equal on all validators.
 
-        A repetition has a new stamp. If the engine got each one, slow blocks would make ever more work."""
+        A retry has a new stamp. It is dropped while the original is pending, or slow blocks would cause ever more work.
+        """
         if self.clock_guard.leap_ms:
             turn.send(submitter, answer_to(tx, NOT_NOW, self.clock_guard.trouble), after_save=False)
             return
@@ -164,7 +166,7 @@ class Validator(LedgerReplica):
         if submitter != self.node.node_id and self._budget.is_spent(submitter):
             text = "too many of its transactions were refused or repeated, so the next ones must wait"
             self.node.fault_log.write(logging.WARNING, submitter.hex()[:8], text, kind="waste")
-            return  # without an answer, the submitter repeats it
+            return  # without a response, the submitter retries later
         if check := self._find_missing_check(tx):
             self._postpone(tx, check, (submitter,))
         elif all(self.node.stamps.find(signed.stamp) for signed in quoted(tx.value)):
@@ -175,12 +177,12 @@ class Validator(LedgerReplica):
             turn.send(submitter, answer_to(tx, Status.BAD_SIGNATURE, "a stamp is missing"), after_save=False)
 
     def _find_missing_check(self, tx: AuthenticatedTx) -> ProofCheck | None:
-        """Returns the check of a proof that the next block would have to wait for, if it had this transaction."""
+        """Return the proof check that the next block would have to wait for if it included this transaction."""
         if not TRANSACTIONS[tx.signed.noun].has_proof:
             return None
         postponer = Postponer(self.proof_checks.verdicts.known)
         context = build_next_context(self.state, self.node.ports.clock.now_ms(), bytes(32))
-        with contextlib.suppress(Exception):  # its block meets the error again, and refuses the transaction
+        with contextlib.suppress(Exception):  # its block raises the error again, and refuses the transaction
             apply(self.state, tx, context._replace(judge=postponer), self.node.envelope_codec.verify)
         return postponer.missing.get(tx.id)
 
@@ -208,7 +210,7 @@ class Validator(LedgerReplica):
             self._broadcast(submitter, batch[len(batch) // 2 :], turn)
 
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
-        """The engine may lose these, or date their block too early. So the validator looks again later."""
+        """Submit the overdue transactions, and check again later: the engine may lose them or date them too early."""
         for signed in self.node.envelope_codec.sign(due):
             self._order(read_transaction(signed), self.node.node_id, turn)
         if due and not self._next_close.is_set:
@@ -219,12 +221,13 @@ class Validator(LedgerReplica):
         self._schedule()
 
     def _believed_ms(self) -> int:
-        """The clock of one validator must not remove a row that still counts for the others."""
+        """Return the time for expiry, capped by ledger time so that one fast clock removes no row that is still
+        valid."""
         return min(super()._believed_ms(), self.state.time_ms)
 
     def _next_block_ms(self) -> int:
-        """A block has the time of the votes for the one before, so it lags by some seconds. The ledger takes a call of
-        its last epoch, but none of its next."""
+        """Estimate the next block's time, which lags because it comes from the votes for the previous block. Too early
+        is safe: the ledger accepts a contract call of its previous epoch, but not of its next."""
         return super()._next_block_ms() - min(BLOCK_LAG_MS, self.state.genesis.epoch_ms // 2)
 
     # Blocks
@@ -260,7 +263,7 @@ class Validator(LedgerReplica):
             node.transactions.post(self, b"", Post(Endorse(node.network, validator_set.chosen.era, signature)), turn)
         period, self._roll_period = self._roll_period, self.state.time_ms // ROLL_AGAIN_MS
         if self.rolls and period != self._roll_period:
-            self._call_again(b"", turn)  # on a busy ledger, their alarms find the validators at different checkpoints
+            self._call_again(b"", turn)  # on a busy ledger, timers would fire at different checkpoints
 
     def on_peer_connected(self, peer: NodeId, turn: Turn) -> None:
         if peer != self.node.ports.chain.address:
@@ -278,7 +281,7 @@ class Validator(LedgerReplica):
             self._company_ms = now
         return ValidatorPulse(newest.era, stalled=now > min(self._company_ms + ALONE_MS, self._block_ms + NO_BLOCK_MS))
 
-    # Its seat
+    # Joining the validator set
 
     def condition(self) -> RoleCondition:
         return RoleCondition(waits_for=self._awaited(), height=self.application.height)

@@ -1,9 +1,8 @@
-"""Snapshots for a newcomer, who trusts nobody who sends them.
+"""Snapshots for a new validator, which need not trust the peers that send them.
 
-    hash that the voters signed ──▶ standpoint ──▶ first chunk ──▶ each other chunk
-
-Each step is checked by its digest before it is decoded. A chunk is a list of rows: parts of the state, tiles of the
-log, and the rows of the archive that still count. All validators make the same bytes.
+The hash that the voters signed covers the `CommittedState`, which has the digest of the first chunk, which lists the
+digests of the other chunks. Each is verified before it is decoded. A chunk is a list of rows: parts of the state, tiles
+of the log, and the archive rows that are still valid. All validators produce identical bytes.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from quorate.ports import Row, Store
 OFFER, CHUNK, STATE = "offered_snapshot", "offered_chunk", "state"
 CHUNK_BYTES = MIB
 OFFERS_KEPT = 2
-"""The one before the newest stays, because somebody may be fetching it."""
+"""The previous snapshot is kept too, because a peer may still be downloading it."""
 PAGE_ROWS = 256
 
 _Item = tuple[str, bytes, bytes]
@@ -45,11 +44,11 @@ class OfferedSnapshots:
         return self._store.load(CHUNK, _chunk_key(height, number)) or b""
 
     def height_before(self, time_ms: int) -> int:
-        """The height of the last snapshot before this time, or 0."""
+        """Return the height of the last snapshot before this time, or 0."""
         return max((at.offered.height for at in self._points if at.offered.time_ms < time_ms), default=0)
 
     async def write(self, height: int, time_ms: int, content: bytes, unsaved: NewRows) -> Offered:
-        """Saves the chunks, one at a time. `unsaved` has the rows of the last block."""
+        """Save a snapshot's chunks, one at a time. `unsaved` has the last block's rows, which are not yet stored."""
         parts = ((STATE, b"", content[start : start + CHUNK_BYTES]) for start in range(0, len(content), CHUNK_BYTES))
         rows = (item for kind in ROW_KINDS for item in self._rows(kind, unsaved) if ignored_from_ms(item[2]) > time_ms)
         digests = []
@@ -61,7 +60,7 @@ class OfferedSnapshots:
         return Offered(height, time_ms, 1 + len(digests), blob_digest(index))
 
     def add(self, point: CommittedState) -> list[Row]:
-        """Offers a snapshot whose chunks are saved. Returns the rows to save for that."""
+        """Offer a snapshot whose chunks are saved. Return the rows that record it and delete the outdated one."""
         self._points.append(point)
         gone = [at.offered for at in self._points[-OFFERS_KEPT - 1 : -OFFERS_KEPT]]
         removals = (Row(CHUNK, _chunk_key(old.height, number), None) for old in gone for number in range(old.chunks))
@@ -80,8 +79,8 @@ class OfferedSnapshots:
 
 
 class ArrivingSnapshot:
-    """Takes the chunks of an agreed standpoint. Rows of the archive are saved at once, with the chunk, which this node
-    will offer too. `content` collects the state."""
+    """Receives and verifies the chunks of an agreed snapshot. `content` accumulates the ledger state. All other rows
+    are saved at once, together with the chunk itself, which this node will also offer."""
 
     def __init__(self, store: Store, point: CommittedState) -> None:
         self.point = point

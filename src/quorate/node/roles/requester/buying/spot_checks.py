@@ -1,7 +1,6 @@
-"""Keeps what clients have found by their spot checks (`client/submission/spot_checks.py`), and which results that puts
-in doubt.
+"""Stores the outcomes of clients' spot checks (`client/submission/spot_checks.py`), and which results they discredit.
 
-A settled job never changes, so the marks have rows of their own. Each requester has its own marks.
+A settled job never changes, so these marks are stored in separate rows. Each requester has its own marks.
 """
 
 from __future__ import annotations
@@ -24,14 +23,14 @@ SPANS_MAX = 16
 
 
 class _Record(msgspec.Struct, frozen=True):
-    """The checks of one operator, by the times at which its jobs were submitted: the last right one, and the spans
-    from a right one until a wrong one was found."""
+    """The spot checks of one operator. `right_ms` is the submission time of its last job that passed. Jobs that were
+    submitted in a `doubted` span, from a passed job until the discovery of a wrong one, are suspect."""
 
     right_ms: int = 0
     doubted: tuple[tuple[int, int], ...] = ()
 
     def after_wrong(self, submitted_ms: int, now_ms: int) -> _Record:
-        """If a later job was right, the right one before this job is not known any more. Then all are in doubt."""
+        """Add the span of a wrong job. If a later job passed, the span's start is unknown, so it begins at 0."""
         spans = sorted((*self.doubted, (self.right_ms if self.right_ms < submitted_ms else 0, now_ms)))
         if len(spans) > SPANS_MAX:
             spans[:2] = [(spans[0][0], max(spans[0][1], spans[1][1]))]
@@ -53,7 +52,7 @@ class SpotMarks:
         return "doubted" if any(start <= state.submitted_ms <= end for start, end in spans) else ""
 
     def note(self, state: JobState, is_right: bool, is_of_owner: bool, turn: Turn) -> None:
-        """The first finding of a job counts. A tenant's finding is only its word, so it leaves nobody out."""
+        """Record a job's first spot check. A tenant's report is unverified, so it does not lower the reputation."""
         if not _is_checkable(state):
             raise InvalidField(
                 "this job has no result with proof spot, so it cannot be spot-checked",
