@@ -48,12 +48,12 @@ class Collector:
         while True:
             await asyncio.sleep(EVERY_S)
             spans, telemetry.spans = telemetry.spans, []
-            if spans and (fault := await asyncio.to_thread(self._post, spans, source)):
+            if spans and (error := await asyncio.to_thread(self._post, spans, source)):
                 telemetry.count("quorate_spans_lost_total", by=len(spans))
                 fault_log.write(
                     logging.WARNING,
                     "traces",
-                    f"the trace collector did not accept the spans: {fault}",
+                    f"the trace collector did not accept the spans: {error}",
                     kind="collector",
                 )
 
@@ -61,20 +61,22 @@ class Collector:
         """Send the spans. Return the reason for a failure, or "" on success."""
         try:
             with contextlib.closing(self._connect(self._host, timeout=ANSWER_S)) as connection:
-                connection.request("POST", self._path, _document(spans, source), {"Content-Type": "application/json"})
+                connection.request(
+                    "POST", self._path, _encode_request(spans, source), {"Content-Type": "application/json"}
+                )
                 status = connection.getresponse().status
-        except (OSError, ValueError, OverflowError, http.client.HTTPException) as fault:
-            return type(fault).__name__
+        except (OSError, ValueError, OverflowError, http.client.HTTPException) as error:
+            return type(error).__name__
         return "" if status // 100 == 2 else f"status {status}"
 
 
-def _document(spans: Sequence[Span], source: Mapping[str, str]) -> bytes:
-    scoped = {"scope": {"name": "quorate"}, "spans": [_written(span) for span in spans]}
+def _encode_request(spans: Sequence[Span], source: Mapping[str, str]) -> bytes:
+    scoped = {"scope": {"name": "quorate"}, "spans": [_encode_span(span) for span in spans]}
     resource = {"attributes": _attributes(source)}
     return msgspec.json.encode({"resourceSpans": [{"resource": resource, "scopeSpans": [scoped]}]})
 
 
-def _written(span: Span) -> dict[str, object]:
+def _encode_span(span: Span) -> dict[str, object]:
     return {
         "traceId": trace_id(span.job).hex(),
         "spanId": span_id(span.job, span.key).hex(),

@@ -84,8 +84,10 @@ class Fetcher:
         lacking = [digest for digest in dict.fromkeys(digests) if not await self.store.has(digest)]
         size_max = min(allowed.size_max or self.size_max, self.size_max)
         in_order, waiter = sorted(others), _Waiter(wanted, allowed.cap, size_max)
-        came = await asyncio.gather(*(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking))
-        return tuple(digest for digest, here in zip(lacking, came, strict=True) if not here)
+        arrived = await asyncio.gather(
+            *(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking)
+        )
+        return tuple(digest for digest, here in zip(lacking, arrived, strict=True) if not here)
 
     async def fetch_from_owner(
         self, digest: Digest, owner: BlobOwner, wanted: Callable[[], bool], cap: Bandwidth | None
@@ -117,11 +119,11 @@ class Fetcher:
         if (data := await self.store.get(digest)) is None:
             return False
         for offset in range(0, len(data), RANGE_BYTES):
-            if await self._range_of(source, digest, offset) != data[offset : offset + RANGE_BYTES]:
+            if await self._retry_range(source, digest, offset) != data[offset : offset + RANGE_BYTES]:
                 return False
         return True
 
-    async def _range_of(self, source: NodeId, digest: Digest, offset: int) -> bytes | None:
+    async def _retry_range(self, source: NodeId, digest: Digest, offset: int) -> bytes | None:
         now = asyncio.get_running_loop().time
         ends = now() + ABSENCE_S_MAX
         while now() < ends:
@@ -197,7 +199,7 @@ class _Waiter(NamedTuple):
     size_max: int
 
 
-class _Question(NamedTuple):
+class _RangeRequest(NamedTuple):
     holder: NodeId
     offset: int
     began: float
@@ -225,7 +227,7 @@ class _Download:
         self._waiters: list[_Waiter] = []
         self._holders: dict[NodeId, _Holder] = {}
         self._probes: dict[asyncio.Future[bool], NodeId] = {}
-        self._asked: dict[asyncio.Future[bytes | QuorateError | None], _Question] = {}
+        self._asked: dict[asyncio.Future[bytes | QuorateError | None], _RangeRequest] = {}
         self._parts: dict[int, tuple[NodeId, bytes]] = {}
         self._offset = 0
         self._absence_s = 0.0
@@ -250,7 +252,7 @@ class _Download:
                 await asyncio.wait(awaited, timeout=PAUSE_S, return_when=asyncio.FIRST_COMPLETED)
             else:
                 await asyncio.sleep(PAUSE_S)
-            self._take_answers()
+            self._collect_responses()
             if await self._store():
                 return True
         await self._target.discard(self._digest)
@@ -304,52 +306,52 @@ class _Download:
             if offset in self._parts:
                 if len(self._parts[offset][1]) < RANGE_BYTES:
                     return
-            elif peer := next((peer for peer in holders if self._may_ask(peer, offset)), None):
-                asked = self._range(peer, self._holders[peer], offset)
-                self._asked[asyncio.ensure_future(asked)] = _Question(peer, offset, self._now())
+            elif peer := next((peer for peer in holders if self._may_request(peer, offset)), None):
+                asked = self._fetch_range(peer, self._holders[peer], offset)
+                self._asked[asyncio.ensure_future(asked)] = _RangeRequest(peer, offset, self._now())
 
-    def _may_ask(self, peer: NodeId, offset: int) -> bool:
+    def _may_request(self, peer: NodeId, offset: int) -> bool:
         """Return whether the holder can take another request, and all other requests for this range are late."""
         now, asked = self._now(), self._asked.values()
-        in_hand = sum(one.holder == peer for one in asked)
-        if now < self._holders[peer].rests_until or in_hand >= self._ranges.depth(peer):
+        in_flight = sum(one.holder == peer for one in asked)
+        if now < self._holders[peer].rests_until or in_flight >= self._ranges.depth(peer):
             return False
         late_s = max(PAUSE_S, 2 * self._ranges.took_s.get(peer, LATE_S / 2))
         return all(one.holder != peer and now >= one.began + late_s for one in asked if one.offset == offset)
 
-    async def _range(self, peer: NodeId, holder: _Holder, offset: int) -> bytes | QuorateError | None:
+    async def _fetch_range(self, peer: NodeId, holder: _Holder, offset: int) -> bytes | QuorateError | None:
         try:
             async with holder.places.of(peer):
                 return await self._ranges.fetch(peer, holder.name, offset, RANGE_BYTES)
-        except QuorateError as fault:
-            return fault
+        except QuorateError as error:
+            return error
 
     # Responses
 
-    def _take_answers(self) -> None:
+    def _collect_responses(self) -> None:
         for probe in [probe for probe in self._probes if probe.done()]:
             peer = self._probes.pop(probe)
             if probe.result():
                 self._holders.setdefault(peer, _Holder(self._fetcher.places_of_others, self._name_at_others))
         for task in [task for task in self._asked if task.done()]:
-            question, part = self._asked.pop(task), task.result()
-            if part is None or question.holder not in self._holders:
-                self._holders.pop(question.holder, None)
+            request, part = self._asked.pop(task), task.result()
+            if part is None or request.holder not in self._holders:
+                self._holders.pop(request.holder, None)
             elif isinstance(part, QuorateError):
-                self._unanswered(question)
+                self._note_no_response(request)
             else:
-                self._holders[question.holder].absent_since = None
-                if question.offset >= self._offset:
-                    self._parts.setdefault(question.offset, (question.holder, part))
+                self._holders[request.holder].absent_since = None
+                if request.offset >= self._offset:
+                    self._parts.setdefault(request.offset, (request.holder, part))
 
-    def _unanswered(self, question: _Question) -> None:
+    def _note_no_response(self, request: _RangeRequest) -> None:
         """Move an unresponsive holder to the end of the queue, as it may be restarting. Drop it after `_absence_s`."""
-        holder = self._holders.pop(question.holder)
+        holder = self._holders.pop(request.holder)
         if holder.absent_since is None:
             holder.absent_since = self._now()
         if self._now() < holder.absent_since + self._absence_s:
             holder.rests_until = self._now() + PAUSE_S
-            self._holders[question.holder] = holder
+            self._holders[request.holder] = holder
 
     async def _store(self) -> bool:
         """Write the ranges that are next in order. Return True once the blob is complete and verified."""
@@ -366,10 +368,10 @@ class _Download:
             elif fits and await self._target.finish(self._digest):
                 return True
             else:
-                await self._spoiled(author)
+                await self._restart_after_corruption(author)
         return False
 
-    async def _spoiled(self, last: NodeId) -> None:
+    async def _restart_after_corruption(self, last: NodeId) -> None:
         if self._authors == {last}:
             self._holders.pop(last, None)
         else:

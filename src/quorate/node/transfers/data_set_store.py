@@ -86,7 +86,7 @@ class DataStore:
         self.sets = {Digest(key): unpack(row, ShelvedSet) for key, row in store.scan(_SET)}
         self.held = {holder: Digest(row) for holder, row in store.scan(_HOLDER)}
         self.kept = {name: unpack(row, KeptSet) for name, row in store.scan(_KEPT)}
-        self._here = {data: chunks.numbers(data) for data in self.sets}
+        self._stored_chunks = {data: chunks.numbers(data) for data in self.sets}
         self._sent = {key: int.from_bytes(row) for key, row in store.scan(_SENT)}  # a bit for each chunk
         self.sent_until: LRUCache[tuple[bytes, Digest], int] = LRUCache(SETS_MAX)
         """The end offset of the last range that each peer fetched of each set. It is used only to show progress."""
@@ -128,7 +128,7 @@ class DataStore:
             if chunk is not None and await asyncio.to_thread(blob_digest, chunk) == digest:
                 return True
             await asyncio.to_thread(self.chunks.discard, data, number)
-            self._here.get(data, set()).discard(number)
+            self._stored_chunks.get(data, set()).discard(number)
             return False
 
     def read_range(
@@ -180,7 +180,7 @@ class DataStore:
             limit = f"{share:,} bytes in {SETS_MAX // 2} sets"
             raise QuotaReached(f"your organisation's jobs need more than its share for data sets here: {limit}")
 
-    def _of_largest(self, idle: list[Digest], weight: Callable[[Digest], int]) -> list[Digest]:
+    def _of_largest_user(self, idle: list[Digest], weight: Callable[[Digest], int]) -> list[Digest]:
         """Return the idle sets of the organisation whose sets have the largest total `weight`."""
         totals = Counter[str]()
         for data, shelved in self.sets.items():
@@ -199,9 +199,9 @@ class DataStore:
         is_for_others: bool = False,
     ) -> None:
         """Register a set if it can fit. Space is freed only when its chunks arrive, because they may never do so."""
-        data, idle = use.digest, self._idle(use.digest)
+        data, idle = use.digest, self._list_idle(use.digest)
         if data in self.sets:
-            self._here[data] = self.chunks.numbers(data)
+            self._stored_chunks[data] = self.chunks.numbers(data)
         wanted = stored_bytes(use.size_bytes) - (self._bytes_of(data) if data in self.sets else 0)
         room = max(0, self._room(freed_bytes, is_for_others=is_for_others) + sum(map(self._bytes_of, idle)))
         if wanted > room:
@@ -216,11 +216,11 @@ class DataStore:
         if data not in self.sets and len(self.sets) >= SETS_MAX:
             if not idle:
                 raise _too_many()
-            await self._remove(min(self._of_largest(idle, lambda _: 1), key=self._bytes_of))
+            await self._remove(min(self._of_largest_user(idle, lambda _: 1), key=self._bytes_of))
         shelved = ShelvedSet(use.size_bytes, until_ms, organisation)
         await self._store.save([Row(_SET, data, pack(shelved)), *rows])
         self.sets[data] = shelved
-        self._here.setdefault(data, set())
+        self._stored_chunks.setdefault(data, set())
 
     async def put(self, data: Digest, number: int, chunk: bytes, space: bytes = b"") -> None:
         """Store a chunk that the caller has verified, evicting idle sets if needed. Raise DiskFull or WorldError."""
@@ -230,14 +230,14 @@ class DataStore:
                     "the data set was removed during the upload", field="data", fix="add the data set again"
                 )
             is_for_others = data in self._list_for_others()
-            while number not in self._here[data] and self._room(is_for_others=is_for_others) < len(chunk):
-                if not (idle := self._idle(data)):
+            while number not in self._stored_chunks[data] and self._room(is_for_others=is_for_others) < len(chunk):
+                if not (idle := self._list_idle(data)):
                     raise DiskFull(
                         f"there is not enough disk space for chunk {number} of the data set", field="data", fix=_FIX
                     )
-                await self._remove(self._of_largest(idle, self._bytes_of)[0])
+                await self._remove(self._of_largest_user(idle, self._bytes_of)[0])
             await asyncio.to_thread(self.chunks.put, data, number, chunk)
-            self._here[data].add(number)
+            self._stored_chunks[data].add(number)
             if not self.shows(space, data, number):
                 sent = self._sent.get(data + space, 0) | 1 << number
                 await self._store.save([Row(_SENT, data + space, sent.to_bytes(sent.bit_length() // 8 + 1))])
@@ -270,14 +270,14 @@ class DataStore:
                 while waiting:
                     async with reserve():
                         await put_next()
-            except Exception as fault:  # raised below, once the other task has ended too
+            except Exception as error:  # raised below, once the other task has ended too
                 waiting.clear()
-                return fault
+                return error
             return None
 
-        for fault in await asyncio.gather(put_rest(), put_rest()):
-            if fault is not None:
-                raise fault
+        for error in await asyncio.gather(put_rest(), put_rest()):
+            if error is not None:
+                raise error
 
     def _room(self, freed_bytes: int = 0, *, is_for_others: bool = False) -> int:
         room = min(self.chunks.free_bytes() + freed_bytes, self.chunks.bytes_max - sum(map(self._bytes_of, self.sets)))
@@ -293,7 +293,7 @@ class DataStore:
         return (fetched | results) - own
 
     def _bytes_of(self, data: Digest) -> int:
-        here, size = self._here[data], self.sets[data].size_bytes
+        here, size = self._stored_chunks[data], self.sets[data].size_bytes
         last = chunk_count(size) - 1
         shorter = SEALED_CHUNK_BYTES - sealed_chunk_bytes(size, last) if last in here else 0
         return len(here) * SEALED_CHUNK_BYTES - shorter
@@ -304,7 +304,7 @@ class DataStore:
         """End a hold. The chunks are deleted first, because a full disk has no room even to delete a row."""
         async with self._changing:
             data = self.held.pop(holder, None)
-            if data is not None and data in self._idle():
+            if data is not None and data in self._list_idle():
                 await self._remove(data, Row(_HOLDER, holder, None))
             else:
                 await self._store.save([Row(_HOLDER, holder, None)])
@@ -319,8 +319,8 @@ class DataStore:
             shelved = self.sets[kept.data] = replace(self.sets[kept.data], until_ms=until_ms)
             try:
                 await self._store.save([Row(_KEPT, name, pack(kept)), Row(_SET, kept.data, pack(shelved))])
-            except WorldError as fault:
-                log.warning("the large files of a result could not be marked as fetched: %s", fault)
+            except WorldError as error:
+                log.warning("the large files of a result could not be marked as fetched: %s", error)
 
     async def drop_kept(self, name: bytes) -> None:
         """Remove the set of a result, if there is one. If the disk fails, a later sweep removes the rest."""
@@ -329,9 +329,9 @@ class DataStore:
                 return
             rows = [Row(_KEPT, name, None), Row(_KEPT_LIST, name, None)]
             try:
-                await (self._remove(kept.data, *rows) if kept.data in self._idle() else self._store.save(rows))
-            except WorldError as fault:
-                log.warning("the large files of a result could not be deleted; a later cleanup will retry: %s", fault)
+                await (self._remove(kept.data, *rows) if kept.data in self._list_idle() else self._store.save(rows))
+            except WorldError as error:
+                log.warning("the large files of a result could not be deleted; a later cleanup will retry: %s", error)
 
     async def sweep(self) -> None:
         """Remove the expired idle sets, and further idle sets while the disk is nearly full."""
@@ -339,15 +339,15 @@ class DataStore:
             await self.drop_kept(name)
         async with self._changing:
             try:
-                while (idle := self._idle()) and self._is_due(idle[0]):
+                while (idle := self._list_idle()) and self._is_due(idle[0]):
                     await self._remove(idle[0])
-            except WorldError as fault:
-                log.warning("a data set could not be deleted; the next cleanup will retry: %s", fault)
+            except WorldError as error:
+                log.warning("a data set could not be deleted; the next cleanup will retry: %s", error)
 
     def _is_due(self, data: Digest) -> bool:
         return self.sets[data].until_ms <= self._clock.now_ms() or self._room(is_for_others=True) < 0
 
-    def _idle(self, *spared: Digest) -> list[Digest]:
+    def _list_idle(self, *spared: Digest) -> list[Digest]:
         """Return the sets that may be removed, least recently used first."""
         needed = {*spared, *self.held.values(), *(use.digest for needs in self.needs for use in needs())}
         needed.update(kept.data for kept in self.kept.values() if not kept.is_spare)
@@ -355,7 +355,7 @@ class DataStore:
 
     async def _remove(self, data: Digest, *rows: Row) -> None:
         await asyncio.to_thread(self.chunks.remove, data)
-        del self.sets[data], self._here[data]
+        del self.sets[data], self._stored_chunks[data]
         for name in [name for name, kept in self.kept.items() if kept.data == data]:
             del self.kept[name]
             rows += (Row(_KEPT, name, None), Row(_KEPT_LIST, name, None))

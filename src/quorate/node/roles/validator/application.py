@@ -73,8 +73,8 @@ class LedgerApplication:
     async def check(self, entry: bytes) -> str:
         try:
             self._reader.check(self._replica.state, entry)
-        except Exception as fault:
-            return _reason(fault)
+        except Exception as error:
+            return _describe(error)
         return ""
 
     # Votes
@@ -83,20 +83,20 @@ class LedgerApplication:
         era = self._point.eras[height > self.height]
         return VotedBlock(self._node.network, self._replica.state.council, era, self._point.coin, (height, block))
 
-    def _tossed(self, entries: Sequence[bytes]) -> Tossed:
+    def _toss_coin(self, entries: Sequence[bytes]) -> Tossed:
         """Compute the coin from the block's first entry. Raise PeerError if the required votes are not there."""
         if not self._point.block:
             return Tossed(self._point.coin)
         return self._voted(self.height, self._point.block).toss_coin(b"".join(entries[:1]))
 
-    def _waits(self, tossed: Tossed) -> bool:
+    def _awaits_coin(self, tossed: Tossed) -> bool:
         """Return whether the ledger must skip this block, because a draw is pending and the coin is not ready."""
         return self._replica.state.awaits_block and tossed.entropy is None
 
     async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
         shares = [self._voted(self.height, self._point.block).entry(votes)] if self._point.block else []
         with contextlib.suppress(PeerError):  # with too few votes, the proposal is refused in any case
-            if self._waits(self._tossed(shares)):
+            if self._awaits_coin(self._toss_coin(shares)):
                 return shares
         chosen, room = [], min(bytes_max, BLOCK_BYTES_MAX)
         for entry in (*shares, *entries):
@@ -109,11 +109,11 @@ class LedgerApplication:
     async def process(self, proposal: Proposal) -> bool:
         """Return whether to accept a proposal. Invalid entries do not matter, because `finalize` skips them."""
         try:
-            tossed = self._tossed(proposal.entries)
-        except PeerError as fault:
-            log.warning("the proposal for block %d was rejected: %s", proposal.height, fault)
+            tossed = self._toss_coin(proposal.entries)
+        except PeerError as error:
+            log.warning("the proposal for block %d was rejected: %s", proposal.height, error)
             return False
-        if self._waits(tossed) and proposal.entries[bool(self._point.block) :]:
+        if self._awaits_coin(tossed) and proposal.entries[bool(self._point.block) :]:
             return False
         return sum(map(len, proposal.entries)) <= BLOCK_BYTES_MAX
 
@@ -133,17 +133,23 @@ class LedgerApplication:
     async def _finalize(self, decided: Proposal) -> tuple[Agreed, CommittedState, Turn]:
         turn = Turn()
         before = self._point
-        tossed = self._tossed(decided.entries)
-        offered, accused = before.offered, self._accused(decided, tossed)
-        if not self._waits(tossed):
+        tossed = self._toss_coin(decided.entries)
+        offered, accused = before.offered, self._list_accused(decided, tossed)
+        if not self._awaits_coin(tossed):
             context = build_next_context(self._replica.state, decided.time_ms, tossed.entropy or bytes(32))
             offered, accused = await self._apply(decided, context._replace(offenders=accused), turn), ()
         state, (_, era, next_era) = self._replica.state, before.eras
         # If this block has changed the coin's key, its votes are useless, because they were made for the old key.
         votes_count = tossed.coin == before.coin and (state.awaits_block or not tossed.coin.of(era))
         block = decided.hash if votes_count else b""
-        point = CommittedState(state.digest, (era, next_era, state.council.era), block, offered, tossed.coin, accused)
-        return Agreed(decided.height, agreed_hash(pack(point)), state.council.changes_since(next_era)), point, turn
+        committed_state = CommittedState(
+            state.digest, (era, next_era, state.council.era), block, offered, tossed.coin, accused
+        )
+        return (
+            Agreed(decided.height, agreed_hash(pack(committed_state)), state.council.changes_since(next_era)),
+            committed_state,
+            turn,
+        )
 
     async def _apply(self, decided: Proposal, context: BlockContext, turn: Turn) -> Offered:
         """Apply the block's transactions, write a snapshot if one is due, and return the newest snapshot."""
@@ -151,7 +157,7 @@ class LedgerApplication:
         day = replica.state.time_ms // DAY_MS
         for offender in context.offenders:
             log.warning("validator %s has voted twice or dealt a wrong share, and loses its stake", offender.hex()[:8])
-        submissions = self._submissions(decided.entries[bool(self._point.block) :])
+        submissions = self._read_entries(decided.entries[bool(self._point.block) :])
         verdicts = replica.proof_checks.verdicts
         verify = partial(self._reader.signers.check_quoted, replica.state, submissions.stamps)
         with contextlib.suppress(Exception):  # producing the block raises the error again
@@ -166,18 +172,18 @@ class LedgerApplication:
             offered = await self._offered.write(decided.height, state.time_ms, content, turn.rows)
         return offered
 
-    def _accused(self, decided: Proposal, tossed: Tossed) -> tuple[NodeId, ...]:
+    def _list_accused(self, decided: Proposal, tossed: Tossed) -> tuple[NodeId, ...]:
         current = self._replica.state.council
         accused = {*filter(None, map(current.account_at, decided.offenders)), *tossed.cheats, *self._point.accused}
         return tuple(sorted(accused.difference(current.banned)))
 
-    def _submissions(self, entries: Sequence[bytes]) -> Submissions:
+    def _read_entries(self, entries: Sequence[bytes]) -> Submissions:
         submissions = Submissions([], {}, defaultdict(set))
         for data in entries:
             try:
                 entry = self._reader.take(self._replica.state, data)
-            except Exception as fault:
-                self._node.fault_log.write(logging.INFO, "proposer", _reason(fault), kind="bad entry")
+            except Exception as error:
+                self._node.fault_log.write(logging.INFO, "proposer", _describe(error), kind="bad entry")
                 continue
             submissions.stamps.update(entry.stamps)
             for tx in entry.transactions:
@@ -189,10 +195,10 @@ class LedgerApplication:
         with contextlib.suppress(Exception):  # the search for the failing transaction raises it again
             return produce_block(state, journal, submissions.transactions, context, verify)
         journal.truncate(state.events)
-        submissions.transactions[:] = self._harmless(submissions, context, verify, turn)
+        submissions.transactions[:] = self._drop_failing(submissions, context, verify, turn)
         return produce_block(state, journal, submissions.transactions, context, verify)
 
-    def _harmless(
+    def _drop_failing(
         self, submissions: Submissions, context: BlockContext, verify: Verify, turn: Turn
     ) -> list[AuthenticatedTx]:
         """Return the transactions that raise no unexpected error. Refuse the others, which would crash all
@@ -205,8 +211,8 @@ class LedgerApplication:
                 harmless.append(tx)
             except OtherVersion:
                 raise  # this release is too old for the block, and must not decide it
-            except Exception as fault:
-                self._node.fault_log.write(logging.ERROR, tx.signer.hex()[:8], _reason(fault), kind="unforeseen")
+            except Exception as error:
+                self._node.fault_log.write(logging.ERROR, tx.signer.hex()[:8], _describe(error), kind="unforeseen")
                 self._replica.refuse_unforeseen(tx, submissions, turn)
         return harmless
 
@@ -218,15 +224,15 @@ class LedgerApplication:
 
     def _save(self, saved: asyncio.Future[None], turn: Turn) -> None:
         assert self._decided is not None
-        (agreed, point, collected), self._decided = self._decided.result(), None
-        offer = self._offered.add(point) if point.offered.height == agreed.height else []
+        (agreed, committed_state, collected), self._decided = self._decided.result(), None
+        offer = self._offered.add(committed_state) if committed_state.offered.height == agreed.height else []
         self.height = agreed.height
-        self._point = point
+        self._point = committed_state
         self._node.attempt(self._node.node_id, self._committed, turn)
         # The block is decided, so send the responses before the save: they hold even if this node loses the block.
         collected.now, collected.later = collected.now + collected.later, []
         turn.take(collected)
-        for row in (point.row(agreed.height), *offer):
+        for row in (committed_state.row(agreed.height), *offer):
             turn.save(*row)
         turn.after.append(partial(saved.set_result, None))
 
@@ -239,9 +245,9 @@ class LedgerApplication:
         return self._offered.chunk(height, number)
 
     async def offer_snapshot(self, offer: SnapshotOffer, agreed_hash: bytes) -> bool:
-        point = _state_in(offer, agreed_hash) if offer.height > self.height and self.is_saved else None
-        self._arriving = ArrivingSnapshot(self._store, point) if point else None
-        return point is not None
+        committed_state = _verify_offer(offer, agreed_hash) if offer.height > self.height and self.is_saved else None
+        self._arriving = ArrivingSnapshot(self._store, committed_state) if committed_state else None
+        return committed_state is not None
 
     async def apply_chunk(self, number: int, chunk: bytes) -> bool:
         arriving = self._arriving
@@ -253,17 +259,23 @@ class LedgerApplication:
         return True
 
     async def _adopt(self, arrived: ArrivingSnapshot) -> None:
-        point, height = arrived.point, arrived.point.offered.height
-        await self._replica.adopt(bytes(arrived.content), [point.row(height), *self._offered.add(point)])
-        self.height, self._point = height, point
+        committed_state, height = arrived.point, arrived.point.offered.height
+        await self._replica.adopt(
+            bytes(arrived.content), [committed_state.row(height), *self._offered.add(committed_state)]
+        )
+        self.height, self._point = height, committed_state
         log.info("this validator starts from the snapshot after block %d", height)
 
 
-def _state_in(offer: SnapshotOffer, signed_hash: bytes) -> CommittedState | None:
+def _verify_offer(offer: SnapshotOffer, signed_hash: bytes) -> CommittedState | None:
     if agreed_hash(offer.metadata) != signed_hash:
         return None
-    point = unpack(offer.metadata, CommittedState)
-    return point if (point.offered.height, point.offered.chunks, point.offered.index) == offer[:3] else None
+    committed_state = unpack(offer.metadata, CommittedState)
+    return (
+        committed_state
+        if (committed_state.offered.height, committed_state.offered.chunks, committed_state.offered.index) == offer[:3]
+        else None
+    )
 
 
 def _admits_validator(produced: Produced, submissions: Submissions) -> bool:
@@ -272,8 +284,8 @@ def _admits_validator(produced: Produced, submissions: Submissions) -> bool:
     return any(isinstance(value, Register) and value.role == VALIDATOR for value in done)
 
 
-def _reason(fault: Exception) -> str:
+def _describe(error: Exception) -> str:
     """Return a short description of the error. Re-raise it if it comes from this node's disk, not from the input."""
-    if ends_node(fault):
-        raise fault
-    return f"{type(fault).__name__}: {fault}"[:200]
+    if ends_node(error):
+        raise error
+    return f"{type(error).__name__}: {error}"[:200]

@@ -45,17 +45,17 @@ class EngineLink:
         return reply.answer if reply else b""
 
     def answer_with(self, answering: Answering) -> None:
-        self._node.read(AskEngine, partial(self._was_asked, answering))
+        self._node.read(AskEngine, partial(self._on_request, answering))
         self._requests.listen(EngineAnswer, lambda reply: reply.nonce)
 
-    def _was_asked(self, answering: Answering, message: Message, turn: Turn) -> None:
-        ask, sender = decode(message.body, AskEngine), message.sender
+    def _on_request(self, answering: Answering, message: Message, turn: Turn) -> None:
+        request, sender = decode(message.body, AskEngine), message.sender
         if sender in self.known() and self._answering[sender] < QUESTIONS_AT_ONCE:
             self._answering[sender] += 1
-            self._node.spawn_contained(sender, self._answer(answering, sender, ask))
+            self._node.spawn_contained(sender, self._answer(answering, sender, request))
 
-    async def _answer(self, answering: Answering, colleague: NodeId, ask: AskEngine) -> None:
+    async def _answer(self, answering: Answering, colleague: NodeId, request: AskEngine) -> None:
         try:
-            self._node.send(colleague, EngineAnswer(ask.nonce, await answering(colleague, ask.question)))
+            self._node.send(colleague, EngineAnswer(request.nonce, await answering(colleague, request.question)))
         finally:
             self._answering[colleague] -= 1

@@ -130,11 +130,11 @@ class Validator(LedgerReplica):
         self._waiting: defaultdict[tuple[NodeId, bytes], list[AuthenticatedTx]] = defaultdict(list)
         self._under_way: dict[bytes, int] = {}
         self._budget = WasteBudget(node.now)
-        self._era_told = self.state.council.era
+        self._era_announced = self.state.council.era
         self._era_endorsed = self._roll_period = 0
-        self._block_ms = self._company_ms = node.now()
-        self._next_pulse = node.alarm("validator pulse", self._pulse)
-        self._next_ask = node.alarm("seat", self._ask_for_seat)
+        self._block_ms = self._quorum_seen_ms = node.now()
+        self._next_pulse = node.alarm("validator pulse", self._send_pulse)
+        self._seat_retry = node.alarm("seat", self._request_seat)
         self._next_close = node.alarm("overdue again", self._close_again)
 
     def restore(self, turn: Turn) -> None:
@@ -209,11 +209,11 @@ class Validator(LedgerReplica):
             self._broadcast(submitter, batch[: len(batch) // 2], turn)
             self._broadcast(submitter, batch[len(batch) // 2 :], turn)
 
-    def _close(self, due: Sequence[Value], turn: Turn) -> None:
+    def _close(self, overdue: Sequence[Value], turn: Turn) -> None:
         """Submit the overdue transactions, and check again later: the engine may lose them or date them too early."""
-        for signed in self.node.envelope_codec.sign(due):
+        for signed in self.node.envelope_codec.sign(overdue):
             self._order(read_transaction(signed), self.node.node_id, turn)
-        if due and not self._next_close.is_set:
+        if overdue and not self._next_close.is_set:
             self._next_close.set(Millis(self.node.now() + CLOSE_AGAIN_MS))
 
     def _close_again(self, key: bytes, turn: Turn) -> None:
@@ -247,12 +247,12 @@ class Validator(LedgerReplica):
     def _committed(self, turn: Turn) -> None:
         node, validator_set = self.node, self.state.council
         self._under_way = {key: lost for key, lost in self._under_way.items() if lost > self.application.height}
-        self._block_ms = self._company_ms = node.now()
-        for handover in validator_set.handovers[self._era_told :]:
+        self._block_ms = self._quorum_seen_ms = node.now()
+        for handover in validator_set.handovers[self._era_announced :]:
             node.quorum_reads.hand_over(handover, turn)
             for peer in sorted(node.peers()):
                 turn.send(peer, handover, after_save=False)
-        self._era_told = validator_set.era
+        self._era_announced = validator_set.era
         if (
             validator_set.chosen
             and validator_set.chosen.era > self._era_endorsed
@@ -267,26 +267,28 @@ class Validator(LedgerReplica):
 
     def on_peer_connected(self, peer: NodeId, turn: Turn) -> None:
         if peer != self.node.ports.chain.address:
-            turn.send(peer, self._own_pulse(), after_save=False)
+            turn.send(peer, self._build_pulse(), after_save=False)
 
-    def _pulse(self, key: bytes, turn: Turn) -> None:
-        pulse = self._own_pulse()
+    def _send_pulse(self, key: bytes, turn: Turn) -> None:
+        pulse = self._build_pulse()
         for peer in sorted(self.node.peers() | {self.node.node_id}):
             turn.send(peer, pulse, after_save=False)
         self._next_pulse.set(Millis(self.node.now() + PULSE_MS))
 
-    def _own_pulse(self) -> ValidatorPulse:
+    def _build_pulse(self) -> ValidatorPulse:
         now, newest = self.node.now(), self.node.validator_history.newest
         if newest.carried_by(self.node.peers() | {self.node.node_id}):
-            self._company_ms = now
-        return ValidatorPulse(newest.era, stalled=now > min(self._company_ms + ALONE_MS, self._block_ms + NO_BLOCK_MS))
+            self._quorum_seen_ms = now
+        return ValidatorPulse(
+            newest.era, stalled=now > min(self._quorum_seen_ms + ALONE_MS, self._block_ms + NO_BLOCK_MS)
+        )
 
     # Joining the validator set
 
     def condition(self) -> RoleCondition:
-        return RoleCondition(waits_for=self._awaited(), height=self.application.height)
+        return RoleCondition(waits_for=self._describe_wait(), height=self.application.height)
 
-    def _awaited(self) -> str:
+    def _describe_wait(self) -> str:
         if self.node.node_id in self.state.council.banned:
             return "its removal: it has voted twice or dealt a wrong share, and has lost its seat and its stake"
         if self.clock_guard.trouble:
@@ -301,9 +303,9 @@ class Validator(LedgerReplica):
         while self.node.node_id not in self.state.accounts or not await self.consensus.caught_up():
             await asyncio.sleep(CAUGHT_UP_S)
         self.has_caught_up = True
-        self.node.put(partial(self._ask_for_seat, b""))
+        self.node.put(partial(self._request_seat, b""))
 
-    def _ask_for_seat(self, key: bytes, turn: Turn) -> None:
+    def _request_seat(self, key: bytes, turn: Turn) -> None:
         if self.state.council.keys_of(self.node.node_id) != self._keys:
             self.node.transactions.post(self, b"", Post(TakeSeat(self.node.network, self._keys)), turn)
 
@@ -312,4 +314,4 @@ class Validator(LedgerReplica):
             self.refusal = "" if answer.status == Status.OK else format_refusal(answer.status, answer.detail)
             if self.refusal:
                 log.error("this validator may not vote (%s); see quorate ledger status", self.refusal)
-                self._next_ask.set(Millis(self.node.now() + ASK_AGAIN_MS))
+                self._seat_retry.set(Millis(self.node.now() + ASK_AGAIN_MS))

@@ -34,10 +34,10 @@ _Item = tuple[str, bytes, bytes]
 class OfferedSnapshots:
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._points = [unpack(row, CommittedState) for _, row in store.scan(OFFER)]
+        self._states = [unpack(row, CommittedState) for _, row in store.scan(OFFER)]
 
     def offers(self) -> list[SnapshotOffer]:
-        points = self._points[-OFFERS_KEPT:]
+        points = self._states[-OFFERS_KEPT:]
         return [SnapshotOffer(at.offered.height, at.offered.chunks, at.offered.index, pack(at)) for at in points]
 
     def chunk(self, height: int, number: int) -> bytes:
@@ -45,7 +45,7 @@ class OfferedSnapshots:
 
     def height_before(self, time_ms: int) -> int:
         """Return the height of the last snapshot before this time, or 0."""
-        return max((at.offered.height for at in self._points if at.offered.time_ms < time_ms), default=0)
+        return max((at.offered.height for at in self._states if at.offered.time_ms < time_ms), default=0)
 
     async def write(self, height: int, time_ms: int, content: bytes, unsaved: NewRows) -> Offered:
         """Save a snapshot's chunks, one at a time. `unsaved` has the last block's rows, which are not yet stored."""
@@ -61,8 +61,8 @@ class OfferedSnapshots:
 
     def add(self, point: CommittedState) -> list[Row]:
         """Offer a snapshot whose chunks are saved. Return the rows that record it and delete the outdated one."""
-        self._points.append(point)
-        gone = [at.offered for at in self._points[-OFFERS_KEPT - 1 : -OFFERS_KEPT]]
+        self._states.append(point)
+        gone = [at.offered for at in self._states[-OFFERS_KEPT - 1 : -OFFERS_KEPT]]
         removals = (Row(CHUNK, _chunk_key(old.height, number), None) for old in gone for number in range(old.chunks))
         return [Row(OFFER, height_key(point.offered.height), pack(point)), *removals]
 
@@ -94,8 +94,8 @@ class ArrivingSnapshot:
         return self._next == self.point.offered.chunks
 
     async def take(self, number: int, chunk: bytes) -> bool:
-        due = self._digests[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES]
-        if number != self._next or blob_digest(chunk) != due:
+        expected = self._digests[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES]
+        if number != self._next or blob_digest(chunk) != expected:
             return False
         items = msgspec.msgpack.decode(chunk, type=list[_Item]) if number else []
         rows = [Row(*item) for item in items if item[0] != STATE]

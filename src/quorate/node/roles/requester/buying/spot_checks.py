@@ -48,7 +48,7 @@ class SpotMarks:
             return ""
         if finding := self._rows.load(FINDINGS, state.job_id):
             return "right" if finding == b"right" else "wrong"
-        spans = self._record(state).doubted
+        spans = self._load_record(state).doubted
         return "doubted" if any(start <= state.submitted_ms <= end for start, end in spans) else ""
 
     def note(self, state: JobState, is_right: bool, is_of_owner: bool, turn: Turn) -> None:
@@ -61,7 +61,7 @@ class SpotMarks:
             )
         if self._rows.load(FINDINGS, state.job_id):
             return
-        record = self._record(state)
+        record = self._load_record(state)
         if is_right:
             record = _Record(max(record.right_ms, state.submitted_ms), record.doubted)
         else:
@@ -73,7 +73,7 @@ class SpotMarks:
         if is_of_owner and not is_right:
             self._experience.learn(state.only_operator, state.value.core.program.kind, "wrong", turn)
 
-    def _record(self, state: JobState) -> _Record:
+    def _load_record(self, state: JobState) -> _Record:
         row = self._rows.load(RECORDS, _key(state))
         return unpack(row, _Record) if row else _Record()
 
