@@ -1,4 +1,4 @@
-"""Reads a table of an output as groups of people and the numbers about them, so that tables can be compared."""
+"""Interprets an output's table as groups of people and numbers about them, so that tables can be compared."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from quorate.products.requests.client.output_cells import (
 from quorate.products.requests.client.small_counts import COUNT_WORDS, find_counts
 
 AVERAGE_WORDS = re.compile(r"\b(mean|average|avg|median)\b")
-# These are bounds of p-values, large numbers, reference groups and repeated headings.
+# Texts that are not masks: bounds of p-values, large numbers, reference groups and repeated headings.
 _NO_MASK = re.compile(r"^[^(]*(\.\d|\d{3})|^\W?(ref|reference|n|count|mean)\b\W*+$", re.I)
 _LABELS_MAX = 6
 _NUMBER = re.compile(
@@ -28,7 +28,7 @@ _NUMBER = re.compile(
 
 
 class Finding(NamedTuple):
-    """A reason to flag a cell, or to say that it was not checked."""
+    """A reason to flag a cell, or to report that it was not checked."""
 
     rule: Literal["small-group", "revealed", "extreme", "unchecked"]
     cell: Cell
@@ -54,7 +54,7 @@ class Budget:
 
 
 class Number(NamedTuple):
-    """A printed number, and the most that rounding can have changed it."""
+    """A printed number, and its maximum rounding error."""
 
     value: float
     error: float
@@ -66,7 +66,7 @@ class Number(NamedTuple):
 
 @lru_cache(4096)
 def read_numbers(text: str) -> tuple[Number, ...]:
-    """Return the numbers at the start of a text, up to the length of a cell."""
+    """Return the numbers within the first `CELL_CHARS_MAX` characters of a text."""
     return tuple(
         Number(float(f"{whole.replace(',', '')}.{places}0e{power or 0}"), 0.5 * 10.0 ** (int(power or 0) - len(places)))
         for whole, places, power in _NUMBER.findall(text[:CELL_CHARS_MAX])
@@ -87,7 +87,7 @@ def _may_mask(text: str) -> bool:
 
 
 class Row(NamedTuple):
-    """The labels that name a row's group, and the cells that follow them. `names` also has its later texts."""
+    """A table row: the labels that name its group, and the cells after them. `names` adds its later text cells."""
 
     labels: tuple[str, ...]
     cells: list[Cell]
@@ -107,7 +107,7 @@ class OutputTable:
 
     @cached_property
     def rows(self) -> list[Row]:
-        """The rows. As pandas prints it, a row with fewer labels continues the first labels of the row above."""
+        """The rows. As in pandas output, an indented row inherits its missing labels from the row above."""
         counted = {cell.key for cell in self.counts}
         numeric = {cell.key for line in self.lines for cell in line if is_numeric(cell.text)}
         texts = {(cell.key, cell.text) for line in self.lines for cell in line if cell.heading and _is_text(cell.text)}
@@ -145,7 +145,7 @@ class OutputTable:
 
     @cached_property
     def columns(self) -> list[list[tuple[Row, Cell]]]:
-        """The columns. Cells without a heading may not be aligned, so their order in the row decides."""
+        """The columns. Cells without a heading may be misaligned, so they are grouped by position in the row."""
         columns: dict[int | str, list[tuple[Row, Cell]]] = {}
         for row in self.rows:
             for at, cell in enumerate(row.cells, 1):
@@ -154,7 +154,7 @@ class OutputTable:
 
     @cached_property
     def masks(self) -> set[Cell]:
-        """The cells in which the analyst may have hidden a count, which is any text that stands among counts."""
+        """The cells in which the analyst may have masked a count: texts that appear among counts."""
         masks = set()
         for column in self.columns:
             has_counts = any(cell in self.counts and not cell.text[0].isalpha() for _, cell in column)

@@ -25,7 +25,7 @@ _EXTREME = re.compile(
     r"|latest|\w{3,}est(?<![rtuvwf]est)(?<!chest)(?<!modest)(?<!wealthiest)(?<!suggest)"
     r"|(short|light|fast|great|hot|fit|fat|quie|swift)t?est|(s?low|few|new|narrow|brief)est)\b"
 )
-# These are minutes, and ranges and ranks that belong to many people.
+# Matches "min" as minutes, and ranges and ranks that describe many people, such as the interquartile range.
 _NOT_EXTREME = re.compile(r"(/|\d[ -]?|per |in )min\b|(quartile|iq|normal|of|in)[ _]range|est[ _]\w+[tc]ile", re.I)
 _SPAN = re.compile(r"\b(between|from|aged) (?!(19|20)\d\d\b)-?\d[\d.,]*+ ?(and|to|[-–]) ?-?\d", re.I)
 _MODEL = re.compile(r"\b(coef\w*|estimate|beta|hr|or|rr|odds|ratio|[lu]?ci|p|pr|pval\w*|statistic)\b")
@@ -47,7 +47,7 @@ class _Statistic(NamedTuple):
 
 
 class _Bounds(NamedTuple):
-    """The words of a real column's name, its minimum and maximum, and those of the two that only a few rows have."""
+    """A real column: the words of its name, its minimum and maximum (`ends`), and the ends that few rows have."""
 
     name: set[str]
     ends: set[float]
@@ -57,7 +57,7 @@ class _Bounds(NamedTuple):
 def find_extremes(
     tables: Sequence[OutputTable], real: Sequence[RealTable], few: int, budget: Budget
 ) -> Iterator[Finding]:
-    """Yield the minima and maxima, which are known by their names or by the real tables."""
+    """Yield the minima and maxima, detected by their labels or by comparison with the real tables."""
     bounds = [
         _Bounds(
             set(split_words(name).split()), set(ends), {end for end in ends if source.frequencies[name][end] <= few}
@@ -94,7 +94,7 @@ def _find_extremes_in_line(
         if COUNT_WORDS.search(split_words(f"{cell.label} {cell.heading}")) or _is_row_name(cell, line):
             continue
         for name, ends, rare in (one for one in bounds if values & one.rare):
-            # Among many numbers, a short one may equal an extreme by chance, so it needs a second sign.
+            # A number with few digits may equal an extreme by chance, so it needs further evidence.
             is_long = any(len(str(value).replace(".", "").strip("-0")) > 4 for value in values & rare)
             is_range = (values >= ends or shown == ends) and max(ends) > 10
             is_alone = len(shown) == 1 and (not cell.heading or len(table.lines) < 4)
@@ -114,10 +114,8 @@ def names_extreme(text: str) -> bool:
 
 
 def _is_named_extreme(cell: Cell, first: Cell, *, is_likely: bool, is_single: bool) -> bool:
-    """Return whether a cell is called an extreme, and is not a statistic of a variable with such a name.
-
-    `is_likely` means that the table names both a minimum and a maximum, and `is_single` that the row has one number.
-    """
+    """Return whether a cell is labelled as an extreme, rather than as a statistic of a variable with such a name.
+    `is_likely` means that the table names both a minimum and a maximum, and `is_single` that the row has one number."""
     text = cell.text[:CELL_CHARS_MAX]
     if not is_numeric(text) and re.search(r"\d\b", text) and names_extreme(re.sub(r"\d\D*+$", "", text)):
         return cell is not first or not cell.heading
@@ -174,7 +172,7 @@ def _list_statistics(table: OutputTable, small: set[_Labels], large: set[_Labels
     for row in table.rows:
         is_counted = any(cell in table.counts and _is_called_count(cell) for cell in row.cells)
         has_size = row.names in large or is_counted
-        # A part of a small group is small too.
+        # A subgroup of a small group is small too.
         texts = sorted([*row.names, *(cell.text for cell in row.cells[:-1] if cell.text.isdigit())][:7])
         wider = (labels for size in range(1, len(texts) + 1) for labels in combinations(texts, size))
         matches = (labels for labels in wider if labels in small and set(labels) & set(row.names))
@@ -211,7 +209,7 @@ def is_stated_average(cell: Cell) -> bool:
 
 
 def is_measure(table: OutputTable, cell: Cell, real: Sequence[RealTable]) -> bool:
-    """Return whether a seeming count exceeds the number of real rows, or has the name of a real numeric column."""
+    """Return whether an apparent count is a measurement: it exceeds the row count or is named like a real column."""
     if not real or cell not in table.counts or _is_called_count(cell):
         return False
     name = split_words(cell.heading or table.name or cell.label)
@@ -225,7 +223,7 @@ def _is_called_count(cell: Cell) -> bool:
 
 
 def _sort_groups(tables: Sequence[OutputTable], few: int, budget: Budget) -> tuple[set[_Labels], set[_Labels]]:
-    """Return the labels of rows and columns whose counts are all small or masked, and of those with a larger count."""
+    """Return the labels of rows and columns with only small or masked counts, and of those with a larger count."""
     small: set[_Labels] = set()
     large: set[_Labels] = set()
     for table in tables:
@@ -236,7 +234,7 @@ def _sort_groups(tables: Sequence[OutputTable], few: int, budget: Budget) -> tup
             budget.spend(1 + len(cells))
             counts = [cell for cell in cells if cell in table.counts or cell in table.masks]
             named = list(filter(_is_called_count, counts))
-            # Beside a cell that is called a count, other integers may be sums or medians.
+            # Next to a cell that is labelled as a count, other integers may be sums or medians.
             counts = [cell for cell in named if "(" not in cell.text] or counts
             if any(max(table.counts.get(cell, [0])) > few for cell in counts):
                 own_large.add(labels)
@@ -249,7 +247,7 @@ def _sort_groups(tables: Sequence[OutputTable], few: int, budget: Budget) -> tup
 
 
 def _find_without_spread(cells: Sequence[tuple[str, Cell]]) -> Iterator[Finding]:
-    """Yield the averages of a row or column whose standard deviation is missing or 0, as that of one value is."""
+    """Yield the averages whose standard deviation is missing or 0, which suggests a group of one person."""
     average: Cell | None = None
     for name, cell in cells:
         words = split_words(name)
@@ -269,7 +267,7 @@ def _find_without_spread(cells: Sequence[tuple[str, Cell]]) -> Iterator[Finding]
 def _judge_statistic(
     table: OutputTable, statistic: _Statistic, real: Sequence[RealTable] | None, few: int, budget: Budget
 ) -> Iterator[Finding]:
-    """Judge a number by the real group that its labels name, and by the size that the outputs show for that group."""
+    """Check a statistic against the real group that its labels name, and against the group size in the outputs."""
     cell, row_labels, shown = statistic
     number = read_numbers(cell.text)[0]
     labels = [*row_labels, normalize_label(cell.heading)]
@@ -284,7 +282,7 @@ def _judge_statistic(
             sizes = [summary.size for summary in summaries if any(map(number.matches, summary.statistics))]
             is_named_small |= is_certain and 1 <= size <= few and all(label in labels for _, label in group)
             is_small |= bool(number.value) and any(found <= few for found in sizes)
-            # A statistic of all rows says nothing about a group that some output shows to be small.
+            # Matching a statistic of all rows does not clear a group that some output shows to be small.
             if group or shown != "small":
                 is_large |= any(found > few for found in sizes) or size == number.value > few
     words = split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}")

@@ -1,4 +1,4 @@
-"""Published descriptions: the directory that analysts get, and the private entry that leads to the real files."""
+"""Stores published data descriptions: the directory for analysts, and a private entry that locates the real files."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def list_versions(owner: str, name: str) -> list[OwnDescription]:
 
 
 def store_published(own: OwnDescription) -> None:
-    """Keep the places and salts of a description's real files, where only the user can read them."""
+    """Store the paths and salts of a description's real files, where only the user can read them."""
     make_private_folder(_find_folder())
     replace_file(
         _find_folder() / f"{own.signed.digest}.json", encode_document(_Entry(own.signed, own.files, own.salts))

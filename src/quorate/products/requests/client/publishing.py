@@ -1,4 +1,4 @@
-"""Turns an owner's TOML file into a published directory: a signed description and the mocks."""
+"""Turns a data owner's TOML file into a directory for analysts, with a signed description and mock tables."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ from quorate.publishing.signing_key import load_signing_key
 
 _INVENT = "invent all of its rows, or remove the key mock to have them drawn"
 _CHANCE_MAX = 1e-4
-"""Equal rows count as copies if chance explains them with a lower probability than this."""
+"""A mock row that equals a real row counts as a copy if the probability of a coincidence is below this."""
 
 
 class Publication(NamedTuple):
@@ -89,7 +89,7 @@ def publish_draft(path: Path, out: Path) -> Publication:
             warnings.append(f"{table.name}: no column is identifying, so {table.mock} was not searched for real values")
     own = _sign_version(draft, reals, mocks, {name: str(file) for name, file in files.items()})
     store_published(own)
-    # The description comes first, so that a repeated command recognises the directory after a kill.
+    # The description is written first, so that a rerun after a crash recognises the directory.
     for name, content in {DESCRIPTION_FILE: own.signed.to_bytes() + b"\n", **mocks}.items():
         try:
             (out / name).parent.mkdir(parents=True, exist_ok=True)
@@ -101,7 +101,7 @@ def publish_draft(path: Path, out: Path) -> Publication:
 
 
 def _require_safe_directory(out: Path, draft: Draft, private: list[Path]) -> None:
-    """Refuse a directory in which a mock would replace a file, or with which a private file would be sent."""
+    """Reject an output directory that contains a private file, another description or unrelated files."""
     fix = "pass a new directory to --out"
     targets = [(out / table.path).resolve() for table in draft.tables]
     for file in private:
@@ -116,7 +116,7 @@ def _require_safe_directory(out: Path, draft: Draft, private: list[Path]) -> Non
 
 
 def _list_omissions(draft: Draft) -> list[str]:
-    """Return a warning for each table whose drawn mock will mislead, because its owner has not completed it."""
+    """Return a warning for each table whose generated mock will mislead, because its description is incomplete."""
     warnings = []
     for table in (table for table in draft.tables if not table.mock):
         columns = [column for column in table.columns if column.type != "boolean" and column.empty < 1]
@@ -142,7 +142,7 @@ def _list_misfits(draft: Draft, cells: Mapping[str, Cells]) -> list[str]:
         if f"{table.name}.{column.name}" in parents
     }
     misfits = [misfit for table in draft.tables for misfit in find_misfits(table, cells[table.name], keys)]
-    return sorted(misfits, key=lambda misfit: " longer than " in misfit)  # more decimal places break no script
+    return sorted(misfits, key=lambda misfit: " longer than " in misfit)  # warnings about decimal places go last
 
 
 def _require_other_file(table: DraftTable, mock: bytes, reals: Iterable[StampedFile]) -> None:
@@ -151,7 +151,7 @@ def _require_other_file(table: DraftTable, mock: bytes, reals: Iterable[StampedF
 
 
 def _require_invented(table: DraftTable, mock: Cells, draft: Draft, cells: Mapping[str, Cells]) -> None:
-    """Refuse an owner's own mock that has real data, as far as a comparison can tell."""
+    """Reject a mock that the owner supplied if a comparison finds real data in it."""
     identifying = {
         f"{other.name}.{column.name}": set(_normalize_cells(own, column, other.layout)) - {None}
         for other in draft.tables
@@ -170,7 +170,7 @@ def _require_invented(table: DraftTable, mock: Cells, draft: Draft, cells: Mappi
                 raise PolicyRefused(said, field=table.mock, fix=_INVENT)
     mock_rows = set(zip(*mock_values, strict=True))
     real_rows = set(zip(*real_values, strict=True))
-    # Where a few combinations fill the whole table, invented rows equal real ones by chance.
+    # If the real table has few distinct rows, invented rows equal real ones by chance, so this test is skipped.
     if mock_rows and 2 * len(real_rows) > len(real[0]) and 2 * len(mock_rows & real_rows) > len(mock_rows):
         raise PolicyRefused("most rows of the mock are rows of the real file", field=table.mock, fix=_INVENT)
     # A copied row is still real after it was given a new name or number.
@@ -182,7 +182,7 @@ def _require_invented(table: DraftTable, mock: Cells, draft: Draft, cells: Mappi
 
 
 def _find_copied_row(mock: list[list[Any]], real: list[list[Any]]) -> int:
-    """Return the number of a mock row that equals a real one beyond chance, or 0. Both tables are lists of columns."""
+    """Return the number of a mock row that equals a real row beyond chance, or 0. Tables are lists of columns."""
     real_rows = Counter(zip(*real, strict=True))
     numbers = {row: at for at, row in enumerate(zip(*mock, strict=True), 1)}
     matches = [row for row in numbers if row in real_rows]
@@ -191,7 +191,7 @@ def _find_copied_row(mock: list[list[Any]], real: list[list[Any]]) -> int:
     size = real_rows.total()
     if len(real_rows) >= 10 and real_rows == Counter(zip(*mock, strict=True)):
         return 1
-    # Real rows that equal each other show how often rows agree by chance, also where columns depend on each other.
+    # Duplicates among the real rows show how often rows match by chance, even if columns are correlated.
     repeated = sum(count for count in real_rows.values() if count > 1) / size
     if repeated > 0.1 and len(matches) <= 2 * repeated * len(numbers):
         return 0
@@ -200,14 +200,14 @@ def _find_copied_row(mock: list[list[Any]], real: list[list[Any]]) -> int:
         (sum(math.log(count[value] / size) for count, value in zip(counts, row, strict=True)), numbers[row])
         for row in matches
     )
-    # If E matches this rare are expected from independent columns, k occur with a probability below E**k / k!.
+    # If independent columns give E expected matches this rare, the probability of k matches is below E**k / k!.
     pairs = math.log(len(real_rows) * len(mock[0]))
     chances = (k * (pairs + rarity) - math.lgamma(k + 1) for k, (rarity, _) in enumerate(rarest, 1))
     return rarest[0][1] if min(chances) < math.log(_CHANCE_MAX) else 0
 
 
 def _normalize_cells(cells: list[str], column: Column, layout: Layout) -> list[Any]:
-    """Return values that compare equal although case, spaces or leading zeros differ. A missing value is None."""
+    """Return the values normalized for case, spaces and leading zeros. A missing value becomes None."""
     values = parse_values(cells, column, layout)
     for cell, value in values.items():
         if value is None or column.type == "text":

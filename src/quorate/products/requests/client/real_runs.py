@@ -52,7 +52,7 @@ SALT_BYTES = 32
 
 
 class RealResult(NamedTuple):
-    """`failure` says why the run has failed, or is empty. `contents` has all outputs by name, with the log."""
+    """The result of a real run. `failure` is the reason if it failed. `contents` has all outputs and the log."""
 
     failure: str
     contents: dict[str, FileContent]
@@ -66,7 +66,7 @@ async def prepare_request(request: OpenedRequest, note: Callable[[str], None]) -
 
 
 def choose_owner_limits(request: OpenedRequest, memory_bytes: int | None, run_ms: int) -> RecipeLimits:
-    """Return the limits for the real data. Those that the owner leaves open are what this machine has."""
+    """Return the limits for the run on real data. Limits that the owner does not set are the machine's capacity."""
     asked = request.bundle.recipe.limits
     caps = find_machine_caps(draft_run(request.read_run()), find_held_folder())
     memory_bytes = memory_bytes or caps.memory_bytes
@@ -90,9 +90,9 @@ def refuse_downloads(result: Element) -> None:
 
 
 async def confirm_mock(request: OpenedRequest, limits: RecipeLimits) -> None:
-    """Run the request on its mock data within the owner's time. Raises RerunDiffers unless it gives the same bytes."""
+    """Rerun the request on its mock data, and raise RerunDiffers unless the outputs equal the signed ones."""
     run = request.read_run()
-    # A script can see its memory, so that must be the analyst's.
+    # A script can observe its memory limit, so the limit must be the same as in the analyst's run.
     limits = msgspec.structs.replace(limits, memory_bytes=run.recipe.limits.memory_bytes)
     signed = Element(0, "success", 0, request.read_mock_outputs()[STDOUT_NAME], request.bundle.read_outputs())
     with contextlib.closing(await arun_here(_draft_with_limits(run, limits), destination=find_held_folder())) as ran:
@@ -106,9 +106,9 @@ async def confirm_mock(request: OpenedRequest, limits: RecipeLimits) -> None:
 async def run_on_tables(
     request: OpenedRequest, tables: Mapping[str, StampedFile], seed: str, limits: RecipeLimits, scratch: Path
 ) -> AsyncIterator[RealResult]:
-    """Run a request with the real `tables`, by their paths in the description, in the place of the mocks.
+    """Run a request with the real `tables` (keyed by their paths in the description) instead of the mocks.
 
-    The run writes only below the private directory `scratch`. Its large outputs can be read within the block.
+    The run writes only below the private directory `scratch`. Its large outputs are readable until the block ends.
     """
     run = request.read_run().with_seed(int(seed, 16))
     real = {find_job_path(run.recipe, path): file for path, file in tables.items()}
@@ -133,7 +133,7 @@ async def run_on_tables(
 
 
 def _draft_with_limits(run: RecipeRun, limits: RecipeLimits) -> Draft:
-    """A rerun of a bundle gets at least the usual time, but an owner may allow less."""
+    """Draft the run with the owner's exact time limit, which may be below the usual minimum for a rerun."""
     draft = draft_run(run.with_limits(limits))
     require_providers_sandbox(draft)
     return replace(
@@ -151,7 +151,7 @@ def _read_result(result: Element, log: bytes) -> RealResult:
 
 
 async def run_and_hold(request: OpenedRequest, own: OwnDescription, limits: RecipeLimits) -> HeldRun:
-    """Run an admitted request on the real data, and hold all that it gives, also if it fails."""
+    """Run an admitted request on the real data, and store its outputs for review, even if it fails."""
     seed = secrets.token_hex(SEED_BYTES)
     with draft_held_run() as draft:
         async with run_on_tables(request, stamp_real_tables(own), seed, limits, draft) as result:

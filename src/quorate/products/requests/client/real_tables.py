@@ -35,7 +35,7 @@ Group = tuple[tuple[str, str], ...]
 
 
 class Summary(NamedTuple):
-    """The number of values that a group has in one column, and their mean, median, sum and standard deviation."""
+    """The number of a group's values in one column, and their mean, median, sum and standard deviation."""
 
     size: int
     statistics: tuple[float, ...]
@@ -78,10 +78,10 @@ class RealTable:
         self.bounds = {name: (min(values), max(values)) for name, values in self.frequencies.items()}
 
     def find_groups(self, labels: Sequence[str], words: set[str], budget: Budget) -> Iterator[tuple[Group, bool]]:
-        """Yield the groups that up to three of the labels may name, each with whether that reading is the only one.
+        """Yield the groups that up to three of the labels may name, each with whether the match is unambiguous.
 
-        A label that occurs in several columns belongs to those that are named in `words`. A number belongs to a
-        column that is not named only if that column has few values, as codes have.
+        A label that occurs in several columns is assigned to those named in `words`. A number matches an unnamed column
+        only if that column has few distinct values, like a code.
         """
         readings = {}
         for label in filter(None, labels):

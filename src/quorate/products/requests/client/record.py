@@ -33,7 +33,7 @@ from quorate.texts.strict_parsers import time_text
 
 
 class Entry(NamedTuple):
-    """A verified entry. `time` is what the owner states."""
+    """A verified entry. `time` is the owner's own claim."""
 
     text: SignedText
     time: str
@@ -62,7 +62,7 @@ def list_decisions(request_sha256: str) -> list[Entry]:
 
 @contextlib.contextmanager
 def lock_record(key: Ed25519PrivateKey) -> Iterator[list[Entry]]:
-    """Yield the record, while no other process can add to it."""
+    """Yield the record under a lock, so that no other process can add to it."""
     with lock_folder(_find_folder(did_of_key(key))):
         yield read_record()
 
@@ -76,7 +76,7 @@ def append_entry(
     entry = RecordEntry(previous, os.urandom(32).hex(), _read_clock(), description, request, decision.text)
     data = sign_document(ENTRY_TYPE, entry, key).to_bytes()
     path = _find_folder(did_of_key(key)) / _name_entry(len(record) + 1)
-    checked = _check_entry(str(path), data, record, did_of_key(key))  # an unreadable entry would block all later ones
+    checked = _check_entry(str(path), data, record, did_of_key(key))  # a bad entry would block all later ones
     replace_file(path, data)
     return checked
 
@@ -120,7 +120,7 @@ def _check_entry(name: str, data: bytes, earlier: Sequence[Entry], owner: str) -
 
 
 def _find_folder(owner: str) -> Path:
-    """Return the directory of one owner's entries. The pseudonyms of a home have a record each."""
+    """Return the directory of one owner's entries. Each identity in a home has its own record."""
     return home_folder() / "requests" / "record" / owner.rpartition(":")[2]
 
 

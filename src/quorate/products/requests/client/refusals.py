@@ -14,16 +14,16 @@ from quorate.products.requests.client.record import Entry, list_decisions
 
 
 def list_released(record: Sequence[Entry], request_sha256: str) -> set[str]:
-    """Return the outputs of a request that its analyst has got. A release into a secure sum gives it none."""
+    """Return the outputs of a request that the analyst has received. Releases into a secure sum do not count."""
     about = (entry.decision for entry in record if entry.decision.document.request == request_sha256)
     return {file.name for decision in about if not decision.into for file in decision.files}
 
 
 def find_refusals(record: Sequence[Entry], request_sha256: str, digests: Mapping[str, str]) -> dict[str, str]:
-    """Return a sentence for each of these outputs that is refused. `digests` has their SHA-256 by name.
+    """Return a message for each of these outputs that is refused. `digests` has their SHA-256 by name.
 
-    A refusal covers its name in every run of the request. It also covers the same bytes under another name or in
-    another request, because an analyst may ask again without a change. It ends when the analyst gets the file.
+    A refusal covers the name in every run of the request. It also covers the same bytes under another name or in
+    another request, because an analyst may resubmit unchanged code. It ends once the file is released.
     """
     standing: dict[tuple[str, str], str] = {}
     for entry in record:
@@ -80,9 +80,9 @@ def require_consistent(record: Sequence[Entry], draft: OpenedAnswer, despite_ref
 
 
 def require_absent_refused(held: HeldRun, names: Collection[str]) -> None:
-    """Raise PolicyRefused if refusing just `names` would show which outputs the real run has produced.
+    """Raise PolicyRefused if refusing only `names` would reveal which outputs the real run produced.
 
-    A script can write or omit each file depending on the data, so the names of the existing ones could spell a row.
+    A script can write or omit each file depending on the data, so the set of existing names could encode a row.
     """
     if not held.outputs.keys() & names:
         return
@@ -95,5 +95,5 @@ def require_absent_refused(held: HeldRun, names: Collection[str]) -> None:
 
 
 def format_options(option: str, names: Iterable[str]) -> str:
-    """Return the option once for each name, quoted for a shell. The names were chosen by an analyst."""
+    """Repeat the option for each name. The names come from an analyst, so they are quoted for a shell."""
     return printable(" ".join(f"{option}={shlex.quote(name)}" for name in names))

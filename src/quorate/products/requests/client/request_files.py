@@ -43,7 +43,7 @@ _NEW_REQUEST = "ask the analyst for a new request"
 
 @dataclass(frozen=True)
 class OpenedRequest:
-    """A request whose signature and files are checked. Whether an owner may run it is not decided yet.
+    """A request whose signature and files are verified, but which is not yet admitted to run.
 
     `sha256` is the digest of the signed request, which covers everything else. `files` has the signed files by name.
     """
@@ -64,24 +64,24 @@ class OpenedRequest:
         return {file.path: self.bundle.read(INPUTS + file.path) for file in self.report.code}
 
     def read_mock_outputs(self) -> dict[str, bytes]:
-        """Return what the script gave on the mock data, by the names of the outputs."""
+        """Return the script's outputs on the mock data, by name."""
         files = {name_output(path): content for path, content in self.bundle.read_outputs().items()}
         return {STDOUT_NAME: self.bundle.read(STDOUT), **files}
 
 
 def name_description_file(sha256: str) -> str:
-    """Return the name in a request of the signed description with this digest."""
+    """Return the file name, within a request, of the signed description with this digest."""
     return f"{DESCRIPTIONS_FOLDER}{sha256}.json"
 
 
 def read_members(path: Path) -> dict[str, bytes]:
-    """Return the files of a zip or a directory, without those that tools add. Raises BadBundle or UnreadableFile."""
+    """Return the files of a zip or a directory, except those that tools add. Raise BadBundle or UnreadableFile."""
     with list_files(path) as stored:
         require_readable_size(sum(file.size_bytes for file in stored.values()))
         files = {name: b"".join(file.blocks()) for name, file in stored.items()}
     if files.get(GIT_ATTRIBUTES) == GIT_ATTRIBUTES_TEXT:
         del files[GIT_ATTRIBUTES]
-    listed = (BUNDLE_FOLDER, OUTPUTS)  # a script may use such a name itself
+    listed = (BUNDLE_FOLDER, OUTPUTS)  # here, any name may be a script's own file
     return {name: data for name, data in files.items() if name.startswith(listed) or not is_added_by_tool(name)}
 
 
@@ -92,7 +92,7 @@ def require_readable_size(size_bytes: int) -> None:
 
 
 def select_members(files: Mapping[str, bytes], expected: set[str]) -> dict[str, bytes]:
-    """Return the `expected` files. Raises BadBundle if one is missing, or if there is another that no tool adds."""
+    """Return the `expected` files. Raise BadBundle if one is missing, or for an extra file not added by a tool."""
     if odd := sorted(name for name in expected ^ files.keys() if name in expected or not is_added_by_tool(name)):
         raise BadBundle("the file was added or removed", field=printable(odd[0][-200:]), fix="get a new copy")
     return {name: files[name] for name in expected}
@@ -144,7 +144,7 @@ def check_request(files: Mapping[str, bytes]) -> OpenedRequest:
 
 
 def _require_plain_bundle(bundle: Bundle) -> None:
-    """Raise BadBundle if a checker could not read all that the request brings along."""
+    """Raise BadBundle if the request contains anything that a checker could not review."""
     recipe = bundle.recipe
     for is_unfit, what in (
         (not isinstance(recipe.runtime, NativeRuntime), "a run in WebAssembly"),
