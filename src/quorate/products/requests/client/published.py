@@ -64,8 +64,8 @@ def read_published(directory: Path) -> Published:
     mocks = {table.path: read_table_file(directory / table.path) for table in description.tables}
     for table in description.tables:
         if sha256_of(mocks[table.path]) != table.mock_sha256:
-            said = f"{table.path} is not the mock that its owner signed"
-            raise BadBundle(said, field=str(directory), fix="copy the directory again, without converting its files")
+            message = f"{table.path} is not the mock that its owner signed"
+            raise BadBundle(message, field=str(directory), fix="copy the directory again, without converting its files")
     return Published(description, signed, mocks)
 
 
@@ -74,8 +74,8 @@ def find_published(description_sha256: str) -> OwnDescription:
     for path in _list_entries():
         if path.stem == description_sha256:
             return _read_entry(path)
-    said = f"the description {description_sha256[:12]} was not published from this Quorate home"
-    raise UnknownData(said, field="description", fix="ask the analyst for a request on your published directory")
+    message = f"the description {description_sha256[:12]} was not published from this Quorate home"
+    raise UnknownData(message, field="description", fix="ask the analyst for a request on your published directory")
 
 
 def list_published() -> list[OwnDescription]:

@@ -80,8 +80,8 @@ def publish_draft(path: Path, out: Path) -> Publication:
             mocks[table.path] = write_mock(table, draft.tables)
             continue
         if partial:
-            said = f"the table {partial[0]} is too large to be compared with a mock of your own"
-            raise PolicyRefused(said, field=table.mock, fix="remove the key mock to have its rows drawn")
+            message = f"the table {partial[0]} is too large to be compared with a mock of your own"
+            raise PolicyRefused(message, field=table.mock, fix="remove the key mock to have its rows drawn")
         mocks[table.path] = read_table_file(path.parent / table.mock)
         _require_other_file(table, mocks[table.path], reals.values())
         _require_invented(table, read_cells(mocks[table.path], table, table.mock), draft, cells)
@@ -95,8 +95,8 @@ def publish_draft(path: Path, out: Path) -> Publication:
             (out / name).parent.mkdir(parents=True, exist_ok=True)
             replace_file(out / name, content)
             (out / name).chmod(0o644)
-        except OSError as fault:
-            raise world_error(fault, out / name, "writing") from None
+        except OSError as error:
+            raise world_error(error, out / name, "writing") from None
     return Publication(own, draft, warnings)
 
 
@@ -166,8 +166,8 @@ def _require_invented(table: DraftTable, mock: Cells, draft: Draft, cells: Mappi
     for column, invented in zip(table.columns, mock_values, strict=True):
         for place in (f"{table.name}.{column.name}", column.key):
             if number := next((at for at, value in enumerate(invented, 1) if value in identifying.get(place, ())), 0):
-                said = f"data row {number} of the mock has a real value of the identifying column {place}"
-                raise PolicyRefused(said, field=table.mock, fix=_INVENT)
+                message = f"data row {number} of the mock has a real value of the identifying column {place}"
+                raise PolicyRefused(message, field=table.mock, fix=_INVENT)
     mock_rows = set(zip(*mock_values, strict=True))
     real_rows = set(zip(*real_values, strict=True))
     # If the real table has few distinct rows, invented rows equal real ones by chance, so this test is skipped.
@@ -177,8 +177,8 @@ def _require_invented(table: DraftTable, mock: Cells, draft: Draft, cells: Mappi
     plain = [at for at, column in enumerate(table.columns) if not (column.identifying or column.unique or column.key)]
     for kept in dict.fromkeys([tuple(range(len(table.columns))), tuple(plain)]):
         if number := _find_copied_row([mock_values[at] for at in kept], [real_values[at] for at in kept]):
-            said = f"data row {number} of the mock repeats a real row, which chance does not explain"
-            raise PolicyRefused(said, field=table.mock, fix=_INVENT)
+            message = f"data row {number} of the mock repeats a real row, which chance does not explain"
+            raise PolicyRefused(message, field=table.mock, fix=_INVENT)
 
 
 def _find_copied_row(mock: list[list[Any]], real: list[list[Any]]) -> int:

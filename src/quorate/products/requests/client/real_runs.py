@@ -71,8 +71,10 @@ def choose_owner_limits(request: OpenedRequest, memory_bytes: int | None, run_ms
     caps = find_machine_caps(draft_run(request.read_run()), find_held_folder())
     memory_bytes = memory_bytes or caps.memory_bytes
     if asked.memory_bytes > memory_bytes:
-        said = f"nothing was run, because the run on the mock data asks for {asked.memory_bytes // MIB:,} MiB of memory"
-        raise AboveCap(said, field="memory-mib", limit=f"{memory_bytes // MIB:,} MiB", fix="raise --memory-mib")
+        message = (
+            f"nothing was run, because the run on the mock data asks for {asked.memory_bytes // MIB:,} MiB of memory"
+        )
+        raise AboveCap(message, field="memory-mib", limit=f"{memory_bytes // MIB:,} MiB", fix="raise --memory-mib")
     return RecipeLimits(memory_bytes, asked.cores, 0, caps.output_bytes, run_ms, caps.fuel)
 
 
@@ -98,8 +100,8 @@ async def confirm_mock(request: OpenedRequest, limits: RecipeLimits) -> None:
     with contextlib.closing(await arun_here(_draft_with_limits(run, limits), destination=find_held_folder())) as ran:
         refuse_downloads(ran.elements[0])
         if difference := next(find_differences(signed, ran.elements[0]), None):
-            said = printable(f"nothing was run on the real data, because on the mock data {difference.summary}")
-            raise RerunDiffers(said, field="request", fix="ask the analyst for a new request")
+            message = printable(f"nothing was run on the real data, because on the mock data {difference.summary}")
+            raise RerunDiffers(message, field="request", fix="ask the analyst for a new request")
 
 
 @contextlib.asynccontextmanager
@@ -123,8 +125,8 @@ async def run_on_tables(
         stack.callback(shutil.rmtree, work, ignore_errors=True)
         try:
             ran = await arun_here(_draft_with_limits(run, limits), destination=PrivateFolder(work))
-        except (RunTimeout, JobFailed) as fault:
-            result = RealResult(fault.message, {STDOUT_NAME: b"", LOG_NAME: b""})
+        except (RunTimeout, JobFailed) as error:
+            result = RealResult(error.message, {STDOUT_NAME: b"", LOG_NAME: b""})
         else:
             stack.callback(ran.close)
             result = _read_result(ran.elements[0], ran.logs[0])

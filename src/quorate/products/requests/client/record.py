@@ -111,8 +111,8 @@ def _check_entry(name: str, data: bytes, earlier: Sequence[Entry], owner: str) -
     entry, text, signers = open_document(data, ENTRY_TYPE, RecordEntry, name[-200:], DOCUMENT_BYTES_MAX)
     previous = earlier[-1].text.digest if earlier else NO_ENTRY
     if entry.previous != previous or Path(name).name != _name_entry(len(earlier) + 1):
-        said = "an entry of the record before this one is missing or was changed"
-        raise BadBundle(said, field=name[-200:], fix="restore the record from a backup")
+        message = "an entry of the record before this one is missing or was changed"
+        raise BadBundle(message, field=name[-200:], fix="restore the record from a backup")
     decision = check_decision(entry.decision, entry.request, entry.description)
     if (signers, decision.description.owner) != ((owner,), owner) or decision.missing:
         raise BadBundle("the entry lacks the signature of the owner or of a checker", field=name[-200:])

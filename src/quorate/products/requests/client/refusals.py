@@ -25,23 +25,23 @@ def find_refusals(record: Sequence[Entry], request_sha256: str, digests: Mapping
     A refusal covers the name in every run of the request. It also covers the same bytes under another name or in
     another request, because an analyst may resubmit unchanged code. It ends once the file is released.
     """
-    standing: dict[tuple[str, str], str] = {}
+    active: dict[tuple[str, str], str] = {}
     for entry in record:
         request = entry.decision.document.request
         for name, reason in entry.decision.refused.items():
-            standing[request, name] = f'was refused on {entry.time[:10]}: "{reason}"'
+            active[request, name] = f'was refused on {entry.time[:10]}: "{reason}"'
         for name in list_released([entry], request):
-            standing.pop((request, name), None)
-    if not standing:
+            active.pop((request, name), None)
+    if not active:
         return {}
     copies = {
-        output.sha256: f"has the same bytes as {output.name} of the run {held.id}, which {said}"
+        output.sha256: f"has the same bytes as {output.name} of the run {held.id}, which {message}"
         for held in list_held()
         for output in held.facts.outputs
-        if output.size_bytes and (said := standing.get((held.facts.request_sha256, output.name)))
+        if output.size_bytes and (message := active.get((held.facts.request_sha256, output.name)))
     }
     released = list_released(record, request_sha256)
-    found = {name: standing.get((request_sha256, name)) or copies.get(digest) for name, digest in digests.items()}
+    found = {name: active.get((request_sha256, name)) or copies.get(digest) for name, digest in digests.items()}
     return {name: f"{name} {text}" for name, text in found.items() if text and name not in released}
 
 
@@ -61,18 +61,18 @@ def require_consistent(record: Sequence[Entry], draft: OpenedAnswer, despite_ref
     """Raise PolicyRefused if a new decision refuses what was released, or releases what was refused."""
     decision = draft.decision
     if unknown := sorted(set(despite_refusal) - {file.name for file in decision.files}):
-        said = printable(f"--despite-refusal names {some(unknown)}, which is not among the files to release")
-        raise PolicyRefused(said, field="file", fix="correct the name, or omit the option")
+        message = printable(f"--despite-refusal names {some(unknown)}, which is not among the files to release")
+        raise PolicyRefused(message, field="file", fix="correct the name, or omit the option")
     released = list_released(record, draft.request.sha256)
     if gone := sorted(released & decision.refused.keys()):
-        said = f"you have already released {some(gone)}, and a refusal would not take that back"
-        raise PolicyRefused(said, field="file", fix="refuse only the other outputs")
+        message = f"you have already released {some(gone)}, and a refusal would not take that back"
+        raise PolicyRefused(message, field="file", fix="refuse only the other outputs")
     about = (entry.decision for entry in record if entry.decision.document.request == draft.request.sha256)
     if not (decision.files or decision.refused) and any(earlier.files for earlier in about):
-        said = "files of this request are already released, and a refusal would not take them back"
+        message = "files of this request are already released, and a refusal would not take them back"
         others = format_options("--file", (name for name in decision.request.asked if name not in released))
         fix = f"to refuse the other outputs, add {others}" if others else "quorate request list shows them"
-        raise PolicyRefused(said, field="id", fix=fix)
+        raise PolicyRefused(message, field="id", fix=fix)
     refused = find_draft_refusals(record, draft)
     if names := [name for name in refused if name not in despite_refusal]:
         fix = f"release only other files, or overrule the refusal with {format_options('--despite-refusal', names)}"
@@ -90,8 +90,8 @@ def require_absent_refused(held: HeldRun, names: Collection[str]) -> None:
     for entry in list_decisions(held.facts.request_sha256):
         known.update(entry.decision.refused, (file.name for file in entry.decision.files))
     if absent := [name for name in held.request.request.asked if name not in known]:
-        said = "refusing only files that exist would tell the analyst which ones the real data has produced"
-        raise PolicyRefused(said, field="file", fix=f"also refuse {some(absent, 20)}, with the same reason")
+        message = "refusing only files that exist would tell the analyst which ones the real data has produced"
+        raise PolicyRefused(message, field="file", fix=f"also refuse {some(absent, 20)}, with the same reason")
 
 
 def format_options(option: str, names: Iterable[str]) -> str:

@@ -135,11 +135,11 @@ def check_request(files: Mapping[str, bytes]) -> OpenedRequest:
     opened = OpenedRequest(request, text.digest, signers[0], bundle, report, kept)
     names = {STDOUT_NAME, *(name_output(file.path) for file in bundle.outcome.files)}
     if len(names.intersection(request.asked)) != len(request.asked):
-        said = "the request asks for an output twice, or for one that its run on the mock data did not give"
-        raise BadBundle(said, field="request", fix=_NEW_REQUEST)
+        message = "the request asks for an output twice, or for one that its run on the mock data did not give"
+        raise BadBundle(message, field="request", fix=_NEW_REQUEST)
     if not are_notes_about(request.described, request.asked):
-        said = "the request describes an output twice, or one that it does not ask for"
-        raise BadBundle(said, field="request", fix=_NEW_REQUEST)
+        message = "the request describes an output twice, or one that it does not ask for"
+        raise BadBundle(message, field="request", fix=_NEW_REQUEST)
     return opened
 
 
