@@ -1,4 +1,4 @@
-"""Views for those who watch: changes and times of jobs, counts, providers, health and backups. Times are milliseconds
+"""JSON views for monitoring: job changes and timelines, counts, providers, health and backups. Times are milliseconds
 since 1970 by the node's clock, and 0 for what has not happened."""
 
 from typing import Literal
@@ -17,15 +17,15 @@ PERIODS_KEPT: dict[Period, int] = {"minute": 24 * 60, "hour": 90 * 24}
 
 
 class JobChange(msgspec.Struct, frozen=True):
-    """One event of a stream: the newest view of a job. A reader goes on after it with `cursor`. An event without a job
-    is a sign of life."""
+    """One event of a stream, with the newest view of a job. A reader resumes after it with `cursor`. An event without a
+    job is a heartbeat."""
 
     cursor: str
     job: JobView | None = None
 
 
 class StepView(msgspec.Struct, frozen=True):
-    """One of the seven steps of a job. `detail` says what came of it, in a few words."""
+    """One of the seven steps of a job. `detail` is a short description of its result."""
 
     name: StepName
     state: StepState
@@ -35,8 +35,8 @@ class StepView(msgspec.Struct, frozen=True):
 
 
 class PlaceView(msgspec.Struct, frozen=True, kw_only=True):
-    """A provider in one round, or in reserve if `round` is 0. The times say when the node asked it and heard from it.
-    Equal votes have equal `vote_digest`. `gone` says why it lost its place. `has_key`: it was sent the input key."""
+    """A provider in one round (0 for a reserve), with the times of its assignment and responses. Equal votes have equal
+    `vote_digest`. `gone` is the reason why it was dropped. `has_key` means that it was sent the input key."""
 
     node: str
     name: str
@@ -56,8 +56,8 @@ class PlaceView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Timeline(msgspec.Struct, frozen=True, kw_only=True):
-    """All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
-    clock ends. `trace` is the id of its trace on every node."""
+    """The full timeline of one job. Its history is in `job.notes`. `needed` is the number of votes that must agree.
+    `deadline_ms` is when the current phase times out. `trace` is the id of the job's trace on every node."""
 
     job: JobView
     now_ms: int
@@ -71,8 +71,8 @@ class Timeline(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeriodCount(msgspec.Struct, frozen=True, kw_only=True):
-    """The jobs that were settled in one period, by their end. `voted` of them came to a vote, and in `unanimous` of
-    those no two votes differed. `median_ms` is the time to a result of the completed ones, to two digits."""
+    """The jobs that were settled in one period, by final state. `voted` of them came to a vote, and `unanimous` of
+    those had no differing votes. `median_ms` is the completed jobs' time to a result, to two significant digits."""
 
     start_ms: int
     jobs: Small
@@ -88,8 +88,8 @@ class PeriodCount(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
-    """The caller's jobs. `periods` are oldest first and have no gaps; `total` is all of them together. `open` jobs have
-    not ended, and `need_wraps` of those wait for their client. `escrow_micro` is held for jobs now."""
+    """Counts of the caller's jobs. `periods` are oldest first and have no gaps; `total` covers them all. `open` jobs
+    have not ended, and `need_wraps` of those wait for keys from their client. `escrow_micro` is now in escrow."""
 
     per: Period
     periods: tuple[PeriodCount, ...]
@@ -110,10 +110,10 @@ class FunctionView(msgspec.Struct, frozen=True):
 
 
 class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
-    """A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
-    caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
-    `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer of it.
-    `protocol` is the newest one that its offer names, or 0 if that is unknown."""
+    """A provider as this node sees it. `why` is the reason it is not ready, phrased to follow "it". `busy` counts only
+    the caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on come from its newest offer, if any.
+    `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer from it.
+    `protocol` is the newest protocol that it supports, or 0 if that is unknown."""
 
     node: str
     name: str
@@ -143,14 +143,14 @@ class ProviderView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProviderList(msgspec.Struct, frozen=True):
-    """The providers that are members, by name."""
+    """The providers that are members, sorted by name."""
 
     now_ms: int
     providers: tuple[ProviderView, ...]
 
 
 class Health(msgspec.Struct, frozen=True):
-    """The answer to a probe that holds."""
+    """The response to a successful liveness or readiness probe."""
 
     status: Literal["alive", "ready"]
 

@@ -11,8 +11,8 @@ _Text = Annotated[str, msgspec.Meta(max_length=65_536)]
 
 
 class PolicyView(msgspec.Struct, frozen=True):
-    """A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
-    operator's own. `until_ms` is the end of an order."""
+    """A policy or an emergency order. `signers` are the `authorities` that have signed it. A policy without authorities
+    is the operator's own. `until_ms` is when an order expires."""
 
     kind: Literal["policy", "order"]
     name: str
@@ -32,7 +32,7 @@ class PolicyList(msgspec.Struct, frozen=True):
 
 
 class FactsWanted(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`region` is the label of a job. Without `providers`, all that can be reached are meant."""
+    """A request for the facts that policies use. `region` is a job's label. `providers` defaults to all reachable."""
 
     region: Annotated[str, msgspec.Meta(max_length=128)] = ""
     providers: Annotated[tuple[_Id, ...], msgspec.Meta(max_length=ROSTER_MAX)] = ()
@@ -47,7 +47,7 @@ class ShownOffer(msgspec.Struct, frozen=True):
 
 
 class PolicyFacts(msgspec.Struct, frozen=True):
-    """`open` counts the jobs of the region that are under way. A tenant is told 0."""
+    """The response to `FactsWanted`. `open` counts the region's unfinished jobs; for a tenant it is always 0."""
 
     open: Small
     offers: tuple[ShownOffer, ...]
@@ -60,14 +60,14 @@ class PolicyText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PolicyTrial(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`facts` are words such as `job.purpose=flood`. Other facts are empty, false or 1."""
+    """A request to try a policy on `facts` such as `job.purpose=flood`. Other facts default to empty, false or 1."""
 
     text: _Text
     facts: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=512)], ...], msgspec.Meta(max_length=64)] = ()
 
 
 class PolicyVerdict(msgspec.Struct, frozen=True):
-    """Each of the `conflicts` names a deny that overrules an allow."""
+    """The result of checking a policy. Each of the `conflicts` names a deny rule that overrides an allow rule."""
 
     policy: str
     conflicts: tuple[str, ...]
@@ -86,7 +86,7 @@ class TriedPolicy(msgspec.Struct, frozen=True):
 
 
 class PolicyChange(msgspec.Struct, frozen=True):
-    """A decision of the log that another policy would make differently. `entry` is its index."""
+    """A logged decision that another policy would make differently. `entry` is its index in the log."""
 
     entry: int
     case: str
@@ -96,8 +96,8 @@ class PolicyChange(msgspec.Struct, frozen=True):
 
 
 class PolicyComparison(msgspec.Struct, frozen=True):
-    """Of the `decisions`, `changed` would differ; `changes` has the newest of them. The questions of `gone` ones were
-    deleted. For `without_offers`, no policy stood, so only the start of the job can be compared."""
+    """Logged `decisions`, made again with another policy. `changed` would differ, and `changes` lists the newest.
+    `gone` had their inputs deleted. `without_offers` had no policy in force, so only the job's start is compared."""
 
     decisions: int
     changed: int

@@ -6,7 +6,7 @@ from quorate.model.units import Small
 
 
 class PriceOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """None leaves a setting as it is. `proof_micro` is the price of a proof of the smallest class."""
+    """A request to change prices; None keeps a setting. `proof_micro` is the price of the smallest size of proof."""
 
     floor_micro: int | None = None
     standing_micro: int | None = None
@@ -16,9 +16,9 @@ class PriceOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PriceView(msgspec.Struct, frozen=True):
-    """A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of
-    the slots in use since it last moved; without `auto`, at this moment. `prove_micro` is the price of a proof for
-    each class of table, and empty if the provider sells none."""
+    """A provider's prices. `standing_micro` is the posted price, and `floor_micro` its minimum. A run also costs
+    `base_micro`. With `auto`, the price follows the load and next changes at `moves_ms`. `busy_per_mille` is the share
+    of slots in use since the last change, or now without `auto`. `prove_micro` has a price per proof size, if sold."""
 
     standing_micro: int
     floor_micro: int

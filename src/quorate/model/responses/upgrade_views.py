@@ -6,9 +6,9 @@ from quorate.model.units import Small
 
 
 class MemberRelease(msgspec.Struct, frozen=True):
-    """A member's own word: its `release`, and the newest `protocol` that it speaks. Both are null if it has not
-    answered. Release 0.2.0 never answers. `problems` has the codes of the problems that it reports. They are not
-    signed, and releases before 0.4.0 report none."""
+    """What a member reports: its `release`, and the newest `protocol` that it supports. Both are null if it has not
+    responded, and release 0.2.0 never does. `problems` has the codes of its problems. They are not signed, and releases
+    before 0.4.0 report none."""
 
     id: str
     name: str
@@ -19,7 +19,7 @@ class MemberRelease(msgspec.Struct, frozen=True):
 
 
 class ReleasesView(msgspec.Struct, frozen=True):
-    """`protocol` is in force, from block `height` on."""
+    """The members' releases, and the `protocol` that is in force from block `height` on."""
 
     protocol: Small
     height: int
@@ -27,16 +27,16 @@ class ReleasesView(msgspec.Struct, frozen=True):
 
 
 class UpgradeOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`protocol` 0 means the newest one of the asked node. With `skip_absent`, the upgrade does not wait for
-    members that cannot be reached, unless they order the ledger."""
+    """A request to upgrade to `protocol`; 0 means the newest that the receiving node supports. With `skip_absent`, the
+    upgrade does not wait for unreachable members, unless they order the ledger."""
 
     protocol: Small = 0
     skip_absent: bool = False
 
 
 class UpgradeView(msgspec.Struct, frozen=True):
-    """`protocol` is in force, from block `height` on. `before` is the same number if nothing had to be done. `skipped`
-    has the names of the members that could not be reached."""
+    """The result of an upgrade: `protocol` is in force from block `height` on. `before` is the previous protocol, and
+    is equal if nothing had to be done. `skipped` names the members that could not be reached."""
 
     protocol: Small
     height: int

@@ -1,7 +1,5 @@
-"""Views: what a node shows its users of a job, a quote and the network. They travel as JSON.
-
-Unlike a value, a view is never hashed or signed. It holds no key.
-"""
+"""The JSON views in which a node shows jobs, quotes and the network to its users. Unlike a `Value`, a view is never
+hashed or signed, and it holds no key."""
 
 from collections import Counter
 from typing import Literal
@@ -17,11 +15,11 @@ from quorate.model.serialization.codec import Value
 from quorate.model.units import Count, Small
 
 SpotMark = Literal["", "right", "wrong", "doubted"]
-"""`doubted`: nobody has checked the result, and its operator has given a wrong one since its last right one."""
+"""The result of a spot check. `doubted` means unchecked, from an operator whose latest checked result was wrong."""
 VERIFYING = "verifying"
 LOST = "lost"
 NO_STAKE = "a stake: have credits sent to the id that quorate account shows, then quorate stake add AMOUNT"
-"""What a provider waits for that has joined for a puzzle, or has lost its stake."""
+"""The `waits_for` text of a provider that has joined without an invitation, or has lost its stake."""
 DISAGREE = "the providers disagree"
 """The `detail` of a job whose vote is split, and whose node has fetched the results. The client adds cause and fix."""
 
@@ -147,7 +145,7 @@ class JobView(msgspec.Struct, frozen=True):
     runs: int | None = None
 
     def __post_init__(self) -> None:
-        """`phase` equals `doing`. A node of release 0.2.0 leaves it out."""
+        """Copy `doing` into `phase`, which a node of release 0.2.0 omits."""
         msgspec.structs.force_setattr(self, "phase", self.doing)
 
     @property
@@ -203,7 +201,7 @@ class JobView(msgspec.Struct, frozen=True):
 
     @property
     def runs_line(self) -> str:
-        """What the state `completed` hides, such as `1 of 5 runs failed`. It is empty if there is nothing to add."""
+        """A note on failed runs in a `completed` job, such as `1 of 5 runs failed`, or an empty string."""
         if self.runs_failed:
             return f"{self.runs_failed:,} of {self.runs:,} {'run' if self.runs == 1 else 'runs'} failed"
         return "failed runs not counted" if self.has_uncounted_runs else ""
@@ -236,8 +234,8 @@ class JobView(msgspec.Struct, frozen=True):
 
 
 class MemberPulse(msgspec.Struct, frozen=True):
-    """One member of the present round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
-    silent after three missing signs of life. `cpu_ms` and `progress` are those of its last pulse."""
+    """One member of the current round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
+    silent after three missed heartbeats. `cpu_ms` and `progress` come from its last heartbeat."""
 
     node: str
     stage: str
@@ -255,8 +253,8 @@ class LivePart(msgspec.Struct, frozen=True):
 
 
 class LiveView(msgspec.Struct, frozen=True):
-    """What the members of a job tell while they work. Nobody has voted on it. The members that are fetching need
-    `fetching_bytes` of data sets together, and the node has sent them about `fetched_bytes` of these."""
+    """What the members of a job report while they work, which is not voted on. The members that are fetching need
+    `fetching_bytes` of data sets in total, of which the node has sent about `fetched_bytes`."""
 
     agreement: str
     ended: bool
@@ -267,22 +265,22 @@ class LiveView(msgspec.Struct, frozen=True):
 
 
 class Ids(msgspec.Struct, frozen=True):
-    """Digests in hexadecimal, for questions and answers about blobs."""
+    """Digests in hexadecimal, for requests and responses about blobs."""
 
     digests: tuple[str, ...]
 
 
 class Ready(msgspec.Struct, frozen=True):
-    """A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
-    copy. If the copy is empty, the client has to fetch it."""
+    """A result that is sent along with the state of its job. `result` is the encoded `Outcome`, and `copy` is the first
+    member's copy of the output. If `copy` is empty, the client has to fetch it."""
 
     result: bytes
     copy: bytes
 
 
 class JobList(msgspec.Struct, frozen=True):
-    """Jobs without their notes, newest first or in the order of the question. `results` are there only if they were
-    asked for. `next` is the cursor of the next page, or empty at the end."""
+    """Jobs without their notes, newest first or in the order of the request. `results` are included only on request.
+    `next` is the cursor of the next page, or empty at the end."""
 
     jobs: tuple[JobView, ...]
     results: tuple[Ready, ...] = ()
@@ -300,7 +298,7 @@ class RemovedNode(msgspec.Struct, frozen=True):
 
 class Member(msgspec.Struct, frozen=True):
     """One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
-    lost its place."""
+    was dropped."""
 
     node: str
     round: Small
@@ -309,9 +307,9 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class RankedNode(msgspec.Struct, frozen=True, kw_only=True):
-    """A provider in the roster. Its chance in the draw goes by `weight`, which follows its score and its price.
-    `drawn` is its place in the draw from 1, or 0. A run costs `most_micro` there at most. `answer_ms` is what the node
-    has measured last."""
+    """A provider in the roster. Its chance in the draw is set by `weight`, which depends on its score and its price.
+    `drawn` is its position in the draw from 1, or 0. A run there costs at most `most_micro`. `answer_ms` is its last
+    measured response time."""
 
     node: str
     operator: str
@@ -323,8 +321,8 @@ class RankedNode(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):
-    """`clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it. `runs_failed` is that of
-    the job's `JobView`."""
+    """Why a job is in its state. `clock` is the phase whose timeout is running, or `none`, and `clock_left_ms` is the
+    time left. `runs_failed` is as in `JobView`."""
 
     job: str
     state: str
@@ -343,9 +341,9 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OfferLine(msgspec.Struct, frozen=True):
-    """One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-    costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only. `is_exact`
-    is false if the provider says that the results of the function differ between machines."""
+    """One offer of the roster: its prices for a run and per 10^6 fuel (rounded up), the least and the most that a run
+    costs there, and its fee for an attempt. Minutes and mebibytes are billed only for a function. `is_exact` is false
+    if the provider declares that the function's results differ between machines."""
 
     provider: str
     operator: str
@@ -366,7 +364,7 @@ class OfferLine(msgspec.Struct, frozen=True):
 
 
 class Risk(msgspec.Struct, frozen=True):
-    """The odds in parts per 10^9, if this many operators of the roster collude and have the highest weights."""
+    """The odds of a wrong result or a stall, in parts per 10^9, if the highest-weighted `colluders` collude."""
 
     operators: Small
     colluders: Small
@@ -375,15 +373,15 @@ class Risk(msgspec.Struct, frozen=True):
     stall_ppb: Small
     sentence: str
     by_price: bool = False
-    """In an auction, colluders are taken to bid least, and so to get their places."""
+    """Set for an auction, in which colluders are assumed to bid lowest, and so to be chosen."""
     under_load: str = ""
     """A sentence on how busy providers can raise the odds of a wrong result. It is empty if they cannot."""
 
 
 class SessionQuote(msgspec.Struct, frozen=True):
-    """What members that compute together exchange: each sends `sent_bytes` in `rounds`. The client sends
-    `upload_bytes`. `odds_ppb` are the odds, in 10^9, that enough colluders are drawn to read the data; `sentence` says
-    so."""
+    """The traffic of a job on secret shares: each member sends `sent_bytes` in `rounds` rounds, and the client sends
+    `upload_bytes`. `odds_ppb` are the odds, in parts per 10^9, that enough colluders are drawn to read the data.
+    `sentence` states these odds in words."""
 
     rounds: Small
     sent_bytes: int
@@ -401,8 +399,8 @@ class Setting(msgspec.Struct, frozen=True):
 
 
 class TierLine(msgspec.Struct, frozen=True):
-    """One privacy tier, with what the job would cost in it at the providers of its roster. `state` is `chosen`,
-    `available` or `not for this job`. If there is no price, `why_not` says why. The rest is the same for every job."""
+    """One privacy tier, with the job's price in it at the providers of the roster. `state` is `chosen`, `available` or
+    `not for this job`. If there is no price, `why_not` gives the reason. The other fields do not depend on the job."""
 
     name: str
     state: str
@@ -418,7 +416,7 @@ class TierLine(msgspec.Struct, frozen=True):
 
 
 class WayLine(msgspec.Struct, frozen=True):
-    """One way to buy a job, by its word for `--buy`. The job starts after `starts_in_ms` at the latest."""
+    """One way to buy a job, named as for `--buy`. The job starts after `starts_in_ms` at the latest."""
 
     way: str
     least_micro: int
@@ -521,11 +519,10 @@ class ChunkCheck(msgspec.Struct, frozen=True):
 
 
 class NodeView(msgspec.Struct, frozen=True):
-    """What a node says about itself. It is healthy if it has no `problems`, which are listed the most serious first.
-    `waits_for` is what it still needs before it can start its work. `capabilities` are those of its own standing
-    offer. A requester's node has `offers` of providers, and still lacks `offers_missing` that the ledger lists.
-    `removed_founders` are the names from the genesis that are no members any more. `copies` says how far the bucket has
-    followed, if there is one. `protocol` is in force. `ledger_copies` says which members keep a sequencer's ledger."""
+    """A node's own status. It is healthy if it has no `problems`, which are listed most serious first. `waits_for` is
+    what it still needs before it can work. `capabilities` come from its own posted offer. A requester's node has
+    `offers` offers, and lacks `offers_missing` more that the ledger lists. `removed_founders` names the genesis members
+    that were removed. `copies` is the backlog of its bucket, if any. `ledger_copies` says who stores ledger copies."""
 
     network: str
     node: str
@@ -548,7 +545,7 @@ class NodeView(msgspec.Struct, frozen=True):
 
 
 class ValidatorView(msgspec.Struct, frozen=True):
-    """A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it."""
+    """A validator. Its `power` is 0 if it does not vote. `reached` is whether this node is connected to it."""
 
     id: str
     name: str
@@ -558,8 +555,8 @@ class ValidatorView(msgspec.Struct, frozen=True):
 
 
 class LedgerView(msgspec.Struct, frozen=True):
-    """Who orders the ledger, as one node sees it. `halted` says why it does not go on, or is empty. Only a validator
-    knows `height`, the last block of its engine."""
+    """Who orders the ledger, as one node sees it. `halted` is the reason why the ledger has stopped, or empty. Only a
+    validator reports `height`, the last block of its consensus engine."""
 
     kind: str
     era: int
@@ -588,8 +585,8 @@ class NetworkView(msgspec.Struct, frozen=True):
 
 
 class OwnMachine(Value, frozen=True, tag="own_machine"):
-    """`offer` is what the node's self-test has shown, with the key for which the input of a job is wrapped. It is
-    missing if the node runs no jobs for this caller. `busy` jobs run or wait there, and one takes about `usual_ms`."""
+    """A node's ability to run its owner's jobs. `offer` has its self-test results and the key for wrapping inputs, or
+    is None if it runs no jobs for this caller. `busy` jobs run or wait there, and a job takes about `usual_ms`."""
 
     device_class: DeviceClass
     offer: Offer | None

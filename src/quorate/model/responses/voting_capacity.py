@@ -16,8 +16,8 @@ REJOIN = (
 
 
 class VotingCapacity(NamedTuple):
-    """The providers that are members, their distinct operators, and those operators of which this node can reach a
-    provider that accepts jobs. With `excludes_this_node`, this node's own provider is not among them."""
+    """The number of member providers, of their distinct operators, and of operators with a provider that is reachable
+    and accepts jobs. `excludes_this_node` means that this node's own provider was not counted."""
 
     providers: int
     operators: int
@@ -44,7 +44,7 @@ class VotingCapacity(NamedTuple):
 
     @property
     def fix(self) -> str:
-        """What makes a vote possible. Empty if it already is."""
+        """Advice on how to make a vote possible, or an empty string if it already is."""
         return "" if self.can_vote else advise_on_operators(self.providers, self.operators)
 
     def as_json(self) -> dict[str, object]:
@@ -53,10 +53,8 @@ class VotingCapacity(NamedTuple):
 
 
 def assess_voting(members: Iterable[MemberView], *, submits_jobs: bool = True) -> VotingCapacity:
-    """Count the providers among `members`, and their operators. Former members do not count.
-
-    If this node `submits_jobs`, its own provider does not count either, because it never votes on them.
-    """
+    """Count the current providers among `members`, and their operators. If this node `submits_jobs`, its own provider
+    is not counted, because it never votes on those jobs."""
     present = [one for one in members if one.role == "provider" and one.state not in ("removed", "left")]
     providers = [one for one in present if not (submits_jobs and one.state == "this node")]
     reachable = {one.operator for one in providers if one.state in ("this node", "reachable")}

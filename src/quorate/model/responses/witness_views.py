@@ -4,7 +4,7 @@ import msgspec
 
 
 class Heard(msgspec.Struct, frozen=True):
-    """`is_new` is false if the statement has changed nothing: it was known, or the case has gone on."""
+    """The response to a witness's statement. `is_new` is false if it was already known, or the case has moved on."""
 
     is_new: bool
 

@@ -18,14 +18,14 @@ from quorate.model.units import MIB, Bytes32
 LARGE_RESULTS_FILE = PACKAGES + "large-results"
 """The path of the encoded `LargeFiles` among the files of a result. Only the jail's supervisor can create it."""
 INLINE_TOTAL_BYTES_MAX = 64 * MIB
-"""Files that fit into this size together are never large, so such jobs keep the form that all releases read."""
+"""If all files together fit into this size, none is large, so such jobs keep the format that all releases read."""
 INLINE_REST_BYTES_MAX = 4 * MIB
 """If some files are large, the others take at most this size together, because each party copies them in memory."""
 
 
 class LocalFile(NamedTuple):
-    """A large input on the user's machine. `path` is its place in the job, and `source` its absolute path. Size and
-    modification time are those at drafting, so that a later change can be detected."""
+    """A large input on the user's machine. `path` is its path in the job, and `source` is its absolute path. Size and
+    modification time are recorded when the job is drafted, so that a later change can be detected."""
 
     path: str
     source: str
@@ -34,7 +34,7 @@ class LocalFile(NamedTuple):
 
 
 class LargeFile(Part, frozen=True):
-    """A file of a result that is stored and transferred apart from it."""
+    """A file of a result that is stored and transferred separately."""
 
     path: FilePath
     size_bytes: DataBytes
@@ -58,8 +58,8 @@ class LargeFiles(Value, frozen=True, tag="large_files"):
 
 
 def select_large_paths(sizes: Mapping[str, int], room_bytes: int = INLINE_TOTAL_BYTES_MAX) -> list[str]:
-    """Return the sorted paths of the files that are large, which is none if all fit into `room_bytes` with their paths.
-    The largest files are taken first. Members vote on the result of this rule, so it belongs to the edition."""
+    """Return the sorted paths of the files to treat as large: none if all files and paths fit into `room_bytes`. The
+    largest files are taken first. Members vote on the outcome, so this rule must not change within an edition."""
     rest_bytes = sum(sizes.values())
     if rest_bytes + sum(len(path.encode()) for path in sizes) <= room_bytes:
         return []

@@ -15,19 +15,19 @@ StreamName = Literal["stdout", "stderr"]
 STREAMS: tuple[StreamName, ...] = get_args(StreamName)
 WorkStage = Literal["fetching", "preparing", "running", "withholding", "proving"]
 """`preparing`: the member compiles the program, or waits for a free worker. `withholding`: the guest runs, but the
-member shows neither log nor progress, because the requester has left too much work unpaid."""
+member sends neither log nor progress, because the requester has left too much work unpaid."""
 PULSE_MS = 1_000
 TAIL_BYTES = 128 * KIB
-"""A member can show so many of the newest bytes of each stream."""
+"""A member keeps this many of the newest bytes of each stream."""
 SEALING_BYTES = 2 * KIB
-"""More than sealing adds to a part."""
+"""An upper bound on the bytes that sealing adds to a part."""
 PROGRESS_MAX = 1_000
 
 
 class Pulse(Value, frozen=True, tag="pulse"):
-    """A member's sign of life for one job, once a second: its stage, the processor time of its guest, and how much the
-    guest has written. `progress` has two bytes, a number from 0 to 1000, sealed for a private job. It is empty until
-    the guest reports one."""
+    """A member's heartbeat for one job, once a second: its stage, its guest's processor time, and how much the guest
+    has written. `progress` is a number from 0 to 1000 in two bytes, sealed for a private job. It is empty until the
+    guest reports progress."""
 
     agreement: Hash
     stage: WorkStage
@@ -50,7 +50,7 @@ class AskLog(Value, frozen=True, tag="ask_log"):
 
 
 class LogPart(Value, frozen=True, tag="log_part"):
-    """The bytes of a stream before position `end`, as far back as they were asked for and the member still has them.
+    """The bytes of a stream before position `end`, as far back as they were requested and the member still has them.
     They are sealed for a private job."""
 
     agreement: Hash

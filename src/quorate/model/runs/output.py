@@ -1,5 +1,5 @@
-"""The output and log of a guest. Their bytes are tagged, sealed and voted on, so honest executors must produce the same
-bytes. Also the packed forms for arrays, which join the inputs, outcomes or logs of all elements in order."""
+"""The output and log of a guest. Their bytes are hashed, sealed and voted on, so honest members must produce the same
+bytes. The forms for arrays join the inputs, outcomes or logs of all elements in order."""
 
 from typing import Annotated
 
@@ -15,8 +15,8 @@ ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
 
 
 class Output(Value, frozen=True, tag="output"):
-    """How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are those
-    that are new or changed in its working folder, sorted by path."""
+    """How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new
+    or changed files in its working directory, sorted by path."""
 
     size_max = 66 * MIB
 

@@ -1,4 +1,4 @@
-"""RunSettings: what a job of the second native edition tells the starter.
+"""The settings that a job of the second native edition passes to the starter, the script that launches its steps.
 
 The starter belongs to the edition, so a job cannot replace it. These settings contain no code. They are one file of the
 job's input, so a private job seals them.
@@ -19,7 +19,7 @@ SEPARATE_STEPS_FILE = PACKAGES + "separate-steps"
 """If a job has this empty file, each of its steps runs in its own sandbox."""
 STEPS_MAX = 64
 CLOCK_MS_MAX = 2**62 // 10**6
-"""The shim counts nanoseconds in 64 bits."""
+"""The determinism shim, which simulates the job's clock, counts nanoseconds in 64 bits."""
 
 StepKind: TypeAlias = Literal[
     "python", "module", "notebook", "function", "r", "r_markdown", "r_notebook", "shell", "make"
@@ -41,7 +41,7 @@ class Step(Part, frozen=True):
     import_folders: FilePaths
 
     def __post_init__(self) -> None:
-        """No text has a NUL byte."""
+        """No string has a NUL byte."""
         if "\0" in "".join((self.path, self.module, *self.arguments, *self.import_folders)):
             raise InvalidField(
                 "a step contains a NUL byte in the path, module name, arguments or import directories of the script "
@@ -51,22 +51,23 @@ class Step(Part, frozen=True):
 
 
 class FileTime(Part, frozen=True):
-    """The modification time that a file or folder of the job has on the user's machine."""
+    """The modification time that a file or directory of the job has on the user's machine."""
 
     path: FilePath
     modified_ns: Count
 
 
 class RunSettings(Value, frozen=True, tag="run_settings"):
-    """The `steps` run in order until one fails. Their random numbers follow from `seed`, the job's arguments and the
-    standard input. Their clock starts at `clock_ms`, or at the job's `started_ms` if that is 0.
+    """The settings of one run. The `steps` run in order until one fails. Their random numbers derive from `seed`, the
+    job's arguments and the standard input. Their clock starts at `clock_ms`, or if that is 0 at the job's `started_ms`.
 
     The job's files are moved to `folder`. `home` and `empty_folders` are created, and each of the `root_names` can also
     be opened as `/NAME`. Python looks in `import_folders` after the installed packages. `preloaded_modules` are
     imported once for all calls of a function. `patterns` are the file patterns that the user's code contains.
-    `zone_name` and the TZif file `zone` give the time zone; both are empty for UTC. Without `file_times`, each file has
-    the time of the clock, so `make` remakes every target. The `observers` add to the record of the run, and the
-    `findings` are copied into it. Unless the job `skips_missing`, it fails if one of its processes lacked a package."""
+    `zone_name` and the TZif file `zone` give the time zone; both are empty for UTC. Without `file_times`, all files
+    have the clock's time, so `make` rebuilds every target. `observers` names optional checks that add to the run's
+    record, and `findings` are copied into it. A missing package fails the job, unless `skips_missing` is set.
+    """
 
     size_max = 16 * MIB
 

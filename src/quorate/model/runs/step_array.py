@@ -1,4 +1,4 @@
-"""StepArray: the seeds or the input files for each of which the first step of a job runs once."""
+"""An array that runs the first step of a job once for each seed or input file."""
 
 import posixpath
 from typing import Annotated
@@ -9,16 +9,16 @@ from quorate.errors import InvalidField
 from quorate.model.runs.workspace import PACKAGES, path_fault
 
 ARRAY_FILE = PACKAGES + "elements.json"
-"""A job with separate steps may have this file. It is JSON, so that the readers of a bundle can look at it."""
+"""An optional file of a job with separate steps. It is JSON, so that readers of a bundle can inspect it."""
 ELEMENTS_FOLDER = "elements"
 ELEMENTS_MAX = 1000
-"""Slurm's default allows no larger array."""
+"""The largest array that Slurm allows by default."""
 SEED_MAX = 2**53
 PLACEHOLDER = "{}"
 
 
 class StepArray(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """It has either `seeds` or `inputs`. Raises InvalidField."""
+    """The elements of the array: either `seeds` or `inputs`, or else the constructor raises InvalidField."""
 
     seeds: tuple[Annotated[int, msgspec.Meta(ge=0, le=SEED_MAX)], ...] = ()
     inputs: tuple[str, ...] = ()
@@ -37,17 +37,16 @@ class StepArray(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
 
     @property
     def values(self) -> tuple[str, ...]:
-        """What stands for PLACEHOLDER in the arguments of each element."""
+        """The text that replaces PLACEHOLDER in the arguments of each element."""
         return self.inputs or tuple(map(str, self.seeds))
 
     @property
     def folders(self) -> tuple[str, ...]:
-        """The folder that gets the results of each element."""
+        """The directory that gets the results of each element."""
         return tuple(f"{ELEMENTS_FOLDER}/{posixpath.splitext(posixpath.basename(one))[0]}" for one in self.values)
 
 
 def decode_array(content: bytes) -> StepArray:
-    """Raises InvalidField."""
     try:
         return msgspec.json.decode(content, type=StepArray)
     except (msgspec.MsgspecError, UnicodeError):

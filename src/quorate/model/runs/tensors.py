@@ -24,7 +24,7 @@ NAME_MAX = 512
 
 
 class Tensor(Part, frozen=True):
-    """`data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy."""
+    """One named array. `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy."""
 
     name: Annotated[str, msgspec.Meta(max_length=NAME_MAX)]
     dtype: NumberType
@@ -32,8 +32,8 @@ class Tensor(Part, frozen=True):
     data: Annotated[bytes, msgspec.Meta(max_length=INPUT_BYTES_MAX)]
 
     def __post_init__(self) -> None:
-        """`data` has exactly the bytes that `shape` and `dtype` need. The axes that are not 0 span less than 2^31
-        numbers."""
+        """`data` has exactly the bytes that `shape` and `dtype` need. The product of the non-zero axes is below
+        2^31."""
         needed = prod(self.shape) * NUMBER_BYTES[self.dtype]
         if len(self.data) != needed:
             raise InvalidField(

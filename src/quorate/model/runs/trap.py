@@ -1,9 +1,8 @@
-"""The words for how a run ends. All engines use them. Some are outcomes, which count as votes; others are failures,
-which never do.
+"""The statuses with which a run ends, in all engines. Outcomes count as votes; failures never do (protocol rule R5).
 
-Protocol rule R5. An outcome is *votable* if only the program, its input and the engine version decide it. Every honest
-executor then reports the same one, and it is billed. A *failure* depends on the executor's machine (its speed, its
-native stack, its health). It never counts as agreement, not even with the same failure elsewhere.
+An outcome is *votable* if only the program, its input and the engine version decide it. Every honest executor then
+reports the same outcome, and the run is billed. A *failure* depends on the executor's machine (its speed, its native
+stack, its health). It never counts as agreement, not even with the same failure elsewhere.
 """
 
 from __future__ import annotations
@@ -13,9 +12,10 @@ from enum import StrEnum
 
 
 class RunStatus(StrEnum):
-    """The end of one run. The strings are part of signed claims: never rename or reuse one. The three from `aborted` on
-    are for contract calls, whose outcome names the trap. `aborted`: the contract ended the call itself. `unresolved`:
-    the contract asked for a balance that its caller did not look up, which every executor notices in the same way."""
+    """How one run ended. The strings are part of signed claims: never rename or reuse one. Three are for contract
+    calls: `contract_trap`, for which the call's outcome names the trap; `aborted`, if the contract ended the call
+    itself; and `unresolved`, if it read a balance that its caller did not look up, which every executor detects
+    alike."""
 
     SUCCESS = "success"
     NONZERO_EXIT = "nonzero_exit"
@@ -36,8 +36,8 @@ class RunStatus(StrEnum):
     CONTRACT_TRAP = "contract_trap"
     UNRESOLVED = "unresolved"
     STOPPED = "stopped"
-    """The provider stopped a stoppable job, and the result is what the program had saved. The machine decides this
-    outcome, so such a job has only one place (docs/adr/market.md)."""
+    """The provider stopped a stoppable job, and the result is what the program had saved. This outcome depends on the
+    machine, so such a job has only one member (docs/adr/market.md)."""
     PROOF_TOO_LONG = "proof_too_long"
     """The run does not fit into the largest table of a proof. The job has no result, and pays only for the run."""
 
@@ -63,16 +63,16 @@ FAILURES = frozenset(
 )
 VOTABLE = frozenset(RunStatus) - FAILURES
 LATE = frozenset({RunStatus.WALL_CLOCK, RunStatus.CPU_SHARE})
-"""The run has reached its time limit. With `cpu_share`, it was held to its share of the processor meanwhile."""
+"""The run reached its time limit. `cpu_share` means that it was also throttled to its share of the processor."""
 
 
 def common_failure(failures: Collection[str]) -> str:
-    """The word that all of these agree on, or an empty text. Slow and held back runs both ran out of time."""
+    """Return the status that all `failures` share, or an empty string. The two `LATE` statuses count as equal."""
     if failures and LATE.issuperset(failures):
         return RunStatus.CPU_SHARE if RunStatus.CPU_SHARE in failures else RunStatus.WALL_CLOCK
     return next(iter(failures)) if len(set(failures)) == 1 else ""
 
 
 def is_votable(status: str) -> bool:
-    """Whether equal reports of `status` count as agreement. False for unknown words."""
+    """Return whether equal reports of `status` count as agreement. An unknown status does not."""
     return status in VOTABLE

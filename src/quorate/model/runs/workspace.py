@@ -1,8 +1,5 @@
-"""The workspace of a program: its files, environment, arguments and standard input.
-
-All of this is the job's input, so a private job seals it. Errors of this file name paths: a provider must not pass
-their text on.
-"""
+"""The workspace of a program: its files, environment, arguments and standard input. All of this is the job's input, so
+a private job seals it. Errors raised here contain paths, so a provider must not forward their messages."""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -22,11 +19,11 @@ PATH_BYTES_MAX = 1024
 NAME_BYTES_MAX = 255
 PATH_DEPTH_MAX = 32
 RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
-"""Names in the working folder that belong to the provider or to a runtime."""
+"""Names in the working directory that are reserved for the provider or a runtime."""
 PACKAGES = ".packages/"
-"""The folder of the packages that travel with a script. Runtimes look for imports there."""
+"""The directory of the packages that are sent with a script. Runtimes look for imports there."""
 RESUME_FILE = ".resume"
-"""The name under which `/resume` travels: in the result of a stopped run, and among the files of the next one."""
+"""The name of the guest's file `/resume` in the result of a stopped run, and among the input files of the next run."""
 TEXTS_MAX = 1024
 TEXT_MAX = 32_768
 
@@ -37,7 +34,7 @@ Texts: TypeAlias = Annotated[
 
 
 class RunFile(Part, frozen=True):
-    """A file in the working folder of a program. `path` is relative, with `/` between its names."""
+    """A file in the working directory of a program. `path` is relative, with `/` as the separator."""
 
     path: FilePath
     content: bytes
@@ -47,12 +44,12 @@ RunFiles: TypeAlias = Annotated[tuple[RunFile, ...], msgspec.Meta(max_length=FIL
 
 
 def files_bytes(files: Sequence[RunFile]) -> int:
-    """How much the files count towards a limit: their paths and their contents."""
+    """Return the size that the files count towards a limit: their paths and their contents."""
     return sum(len(file.path.encode()) + len(file.content) for file in files)
 
 
 def path_fault(path: str) -> str:
-    """Why `path` cannot name a file in the working folder. Empty if it can."""
+    """Return the reason why `path` is invalid for a file in the working directory, or an empty string."""
     try:
         encoded = path.encode()
     except UnicodeEncodeError:
@@ -72,7 +69,7 @@ def path_fault(path: str) -> str:
 
 
 def require_paths(paths: Sequence[str], field: str = "files") -> None:
-    """Raises InvalidField unless the paths are valid, sorted and different, and none is the folder of another."""
+    """Raise InvalidField unless the paths are valid, sorted and unique, and none is a parent directory of another."""
     for path in paths:
         if fault := path_fault(path):
             raise InvalidField(f"the path {path[:80]!r} {fault}", field=field, fix="rename the file")
@@ -93,8 +90,8 @@ def require_paths(paths: Sequence[str], field: str = "files") -> None:
 
 
 class Workspace(Part, frozen=True):
-    """What all runs of a job share. `name` is the program's first argument; for a runtime it is the path of the script.
-    `environment` has entries of the form NAME=value. The files of `data` lie beside `files`, and cannot be changed."""
+    """What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
+    `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only."""
 
     name: FilePath
     environment: Texts
@@ -102,8 +99,8 @@ class Workspace(Part, frozen=True):
     data: Annotated[tuple[DataSet, ...], msgspec.Meta(max_length=JOB_SETS_MAX)]
 
     def __post_init__(self) -> None:
-        """The paths of `files` are relative, sorted and different. Each entry of `environment` has a name and `=`. No
-        text has a NUL byte. The data sets have at most 20,000 files together, each with a path of its own."""
+        """The paths of `files` are relative, sorted and unique. Each entry of `environment` has a name and `=`. No
+        string has a NUL byte. The data sets have at most 20,000 files together, each with a unique path."""
         require_paths([file.path for file in self.files])
         if self.data:
             _require_data(self)

@@ -1,8 +1,8 @@
-"""The sentences that receipts, verdicts and logs carry, and that a check compares letter by letter.
+"""The exact sentences in receipts, verdicts and logs, which verification compares character by character.
 
-This is the table of protocols 9 to 13; only the sentences about a handover are of 11. Never change an entry: every
-receipt that has it would become invalid. To show people other words, use `model/sentences/sentence_wording.py`. The
-SDKs get this table from `scripts/sdk_types.py`.
+This table serves protocols 9 to 13; the sentences about a handover were added in protocol 11. Never change an entry:
+every receipt that has it would become invalid. To display different wording, use `model/sentences/sentence_wording.py`.
+`scripts/sdk_types.py` copies this table into the SDKs.
 """
 
 SENTENCES = {
@@ -15,7 +15,7 @@ SENTENCES = {
     "rule_stark": "stark: 1 claim with a proof of its run",
     "rule_own": "own: 1 run on the requester's own node",
     "no_outcome": "no outcome reached the threshold",
-    # The trust list of a job
+    # The trust assumptions in a job's receipt
     "sequencer": (
         "One sequencer, {signer}, orders the ledger of network {network} and sets its time. It could refuse "
         "transactions, influence the draw, or show two histories. Two different signed checkpoints would prove the "
@@ -116,7 +116,7 @@ SENTENCES = {
         "first, and which epoch and balances the contract saw. The contract's state is public."
     ),
     "runtime": "The runtime {entry} ({digest}) computes as it should. All members ran the same one.",
-    # Since protocol 12. The first replaces the second, which is also a line of `kind.model.caveats`.
+    # Since protocol 12, `sealed_program` replaces `unsealed_model`, which is also a line of `kind.model.caveats`.
     "sealed_program": (
         "The compiled program or model is sealed: only those who can read the input can read and keep it. Its digest "
         "and size are public, so anybody who has or guesses the exact file can recognise it."
@@ -145,7 +145,7 @@ SENTENCES = {
     "split_follows": (
         "The first layers ran on shares, in job {follows}. Any two of its operators together could read the input."
     ),
-    # Members that computed together
+    # Jobs on secret shares
     "session_operators": "{first} and {last}",
     "session_plan": "By the plan, each operator sends {size} bytes to the others in {rounds} round(s).",
     "session_parts": "The client sent them {sizes} bytes, {times} times the largest part.",
@@ -168,7 +168,7 @@ SENTENCES = {
         "The proposer chose these names. Nothing proves that different keys are different people, or that an owner's "
         "numbers are true and within their range."
     ),
-    # The trust list of a service
+    # The trust assumptions in a service's receipt
     "service_members": "At most one of {operators} lies. Two together could make the service give two answers.",
     "service_member": "Only {operators} runs this service. It can sign any answer that it likes.",
     "service_sequencer": (
@@ -352,4 +352,4 @@ OF_DIALS = {
     "root.a90c4eb5acfd3e3d": "NVIDIA Device Identity CA",
     "root.a0af031289f5d5d4": "Intel SGX Root CA",
 }
-"""For these, tiers, kinds, methods and roots have words of their own, which people are shown. A caveat is one line."""
+"""The frozen sentences of each tier, program kind, proof method and attestation root. Each line is one caveat."""
