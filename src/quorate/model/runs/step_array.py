@@ -26,13 +26,13 @@ class StepArray(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
     def __post_init__(self) -> None:
         field = "seeds" if self.seeds else "each"
         if bool(self.seeds) == bool(self.inputs) or len(self.seeds or self.inputs) > ELEMENTS_MAX:
-            said = "an array has either seeds or input files"
-            raise InvalidField(said, field=field, limit=f"1 to {ELEMENTS_MAX:,}", fix="let each element do more")
+            message = "an array has either seeds or input files"
+            raise InvalidField(message, field=field, limit=f"1 to {ELEMENTS_MAX:,}", fix="let each element do more")
         seen = set()
         for value, folder in zip(self.values, self.folders, strict=True):
             if folder in seen or path_fault(folder) or "\0" in value:
-                said = f"{value[:80]!r} cannot have a directory of its own in {ELEMENTS_FOLDER}/"
-                raise InvalidField(said, field=field, fix="name each seed once, and give each file its own name")
+                message = f"{value[:80]!r} cannot have a directory of its own in {ELEMENTS_FOLDER}/"
+                raise InvalidField(message, field=field, fix="name each seed once, and give each file its own name")
             seen.add(folder)
 
     @property

@@ -71,8 +71,8 @@ def path_fault(path: str) -> str:
 def require_paths(paths: Sequence[str], field: str = "files") -> None:
     """Raise InvalidField unless the paths are valid, sorted and unique, and none is a parent directory of another."""
     for path in paths:
-        if fault := path_fault(path):
-            raise InvalidField(f"the path {path[:80]!r} {fault}", field=field, fix="rename the file")
+        if problem := path_fault(path):
+            raise InvalidField(f"the path {path[:80]!r} {problem}", field=field, fix="rename the file")
     for before, after in pairwise(paths):
         if before >= after:
             raise InvalidField(
@@ -117,12 +117,12 @@ class Workspace(Part, frozen=True):
 
 def _require_data(workspace: Workspace) -> None:
     paths = [file.path for data in workspace.data for file in data.files]
-    for count, most, what in ((len(workspace.data), JOB_SETS_MAX, "data sets"), (len(paths), DATA_FILES_MAX, "files")):
-        if count > most:
+    for count, limit, what in ((len(workspace.data), JOB_SETS_MAX, "data sets"), (len(paths), DATA_FILES_MAX, "files")):
+        if count > limit:
             raise InvalidField(
                 f"the job reads {count} {what}, which is too many",
                 field="data",
-                limit=f"{most} in one job",
+                limit=f"{limit} in one job",
                 fix="use fewer data sets",
             )
     paths = sorted(paths + [file.path for file in workspace.files])
