@@ -1,4 +1,4 @@
-"""The admission of messages to a slot. A member refuses a slot with any other message."""
+"""The rules for which messages a slot (a block of messages) may contain. Members reject slots that break them."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _TARGET = re.compile(r"[\x21-\x7e\x80-\xff]+")
 
 
 def is_visitors_request(request: WebRequest) -> bool:
-    """Any node can be a gateway, so members do not rely on one to have checked this."""
+    """Return whether a visitor may send this request. Any node can be a gateway, so members check this again."""
     return bool(
         request.method in WEB_METHODS
         and _TARGET.fullmatch(request.target)
@@ -48,8 +48,8 @@ def is_visitors_request(request: WebRequest) -> bool:
 def is_warranted(
     record: ServiceRecord, network: Digest, message: ServiceMessage, record_of: Callable[[Digest], ServiceRecord | None]
 ) -> bool:
-    """Whether a message from outside comes from where it says. Only the leader makes ticks. The warrant of a
-    visitor is checked afterwards, by `gateway_signatures`."""
+    """Return whether an external message is authorized for its origin. Timer ticks never are: only the leader creates
+    them. A visitor's `warrant` (the gateway's signature) is checked afterwards, by `gateway_signatures`."""
     if message.request.chunked and (message.origin != "visitor" or message.request.body):
         return False
     if message.origin == "service":
@@ -60,20 +60,20 @@ def is_warranted(
 
 
 def message_bytes(message: ServiceMessage) -> int:
-    """At least the size of its encoding."""
+    """Return an upper bound for the size of the message's encoding."""
     request = message.request
     texts = sum(32 + len(header.name) + len(header.value) for header in request.headers) + len(request.target)
     return MESSAGE_OVERHEAD_BYTES + 2 * texts + len(request.body) + len(message.warrant)
 
 
 def has_room(slot: MessageSlot) -> bool:
-    """Whether any other message would have fitted."""
+    """Return whether one more message of any size would have fitted into the slot."""
     size_bytes = sum(map(message_bytes, slot.messages))
     return len(slot.messages) + 1 < SLOT_MESSAGES_MAX and size_bytes + 2 * ServiceMessage.size_max <= SLOT_BYTES_MAX
 
 
 def is_tick_due(head: ServiceHead, release: Release | None, time_ms: int) -> bool:
-    """A slot of this time must then begin with the tick, or a leader could stop the timer and keep its place."""
+    """Return whether a slot at this time must begin with a tick. Otherwise a leader could suppress the timer."""
     due_ms = tick_due_ms(head, release)
     return due_ms is not None and due_ms <= time_ms
 
@@ -81,7 +81,7 @@ def is_tick_due(head: ServiceHead, release: Release | None, time_ms: int) -> boo
 def may_follow(
     head: ServiceHead, release: Release | None, slot: MessageSlot, is_new: Callable[[Digest, ServiceMessage], bool]
 ) -> bool:
-    """`is_new` gets each message but a tick, with its id. It says whether that is warranted and has no number yet."""
+    """Return whether `slot` may follow `head`. `is_new` checks that a message is authorized and not yet ordered."""
     has_tick = is_tick_due(head, release, slot.time_ms)
     others = {message_id(message): message for message in slot.messages[has_tick:]}
     return (

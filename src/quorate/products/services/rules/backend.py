@@ -14,9 +14,9 @@ _MARK = re.compile(r"([0-9a-f]{16})\.([0-9]{1,15})")
 
 
 class Served(NamedTuple):
-    """An answer for a visitor. `service` is the id of its service: the network names it whenever it knows the name,
-    and every backend if a message has got a `number`. With `rest`, the body comes from there. An error in `rest` breaks
-    the connection, so nobody takes a part for the whole. Only `find_body_limit` sets `limit_bytes`."""
+    """A response for a visitor. `service` is the service's id; it is always set with a message `number`, and by the
+    network backend whenever the name is known. `rest` streams the body; an error in it aborts the connection, so that a
+    partial body never looks complete. Only `find_body_limit` sets `limit_bytes`."""
 
     reply: WebReply
     service: bytes = b""
@@ -26,22 +26,22 @@ class Served(NamedTuple):
 
 
 class Backend(Protocol):
-    """`name` names a service. A refusal is a reply like any other. The gateway has checked and cleaned each request."""
+    """Serves requests, already validated by the gateway, for the service `name`. Rejections are ordinary replies."""
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
-        """Answers GET, HEAD or OPTIONS from a state that has the message of `mark` (see `count_in`)."""
+        """Answer GET, HEAD or OPTIONS from a state that includes the message in `mark` (see `count_in`)."""
 
     async def send(self, name: str, message: ServiceMessage) -> Served:
-        """Answers when the message is agreed. The same message again gets the same answer."""
+        """Return the reply once the message is agreed. Repeating a message returns the same reply."""
 
     async def find_body_limit(self, name: str) -> Served:
         """Return the size of the largest request body as `limit_bytes`, or else 0 with the reply for the visitor."""
 
     async def upload(self, name: str, message: ServiceMessage, body: bytes) -> Served:
-        """Answer as `send` does. The request has no body itself; `body` is above 1 MiB, and within the limit."""
+        """Like `send`, with the body passed separately. `body` is above 1 MiB, and within the service's limit."""
 
     async def listen(self, name: str, stream: str, after: int | None) -> Served:
-        """The events of the messages after this number, or from now on. `EventRing.follow` makes the answer."""
+        """Stream the events of the messages after number `after`, or from now on (see `EventRing.follow`)."""
 
 
 def state_body_limit(upload_bytes: int) -> Served:
@@ -50,11 +50,11 @@ def state_body_limit(upload_bytes: int) -> Served:
 
 
 def mark_of(service: bytes, number: int) -> str:
-    """What a visitor's cookie holds. It names the service, because a later one with the same name counts anew."""
+    """Return the cookie value for a visitor's last message. It includes the service's id, as names can be reused."""
     return f"{service[:8].hex()}.{number}"
 
 
 def count_in(mark: str, service: bytes) -> int:
-    """How many messages of this service a state must have for the visitor who shows this mark."""
+    """Return how many of this service's messages a state must include for a visitor with this cookie value."""
     found = _MARK.fullmatch(mark)
     return int(found[2]) + 1 if found and found[1] == service[:8].hex() else 0

@@ -1,8 +1,7 @@
-"""What one seat has seen since the last bill: the bill that it would propose, and those that it signs
-(docs/adr/services.md).
+"""Decides which bills a voting replica ("seat") proposes and signs, and how many read replicas a service needs.
 
-A seat signs no more than it has seen itself. Three must sign, so one liar cannot raise a bill. A bill may put off
-only the fuel of the last minutes: the service halts once unbilled work reaches the limit of a day.
+A replica signs only what it has observed itself. Three must sign, so one malicious member cannot raise a bill. A bill
+may defer only the last minutes' fuel, as unbilled work counts towards the daily limit (docs/adr/services.md).
 """
 
 from __future__ import annotations
@@ -19,15 +18,15 @@ from quorate.model.units import HOUR_MS, MIB, Millis, NodeId
 
 BILL_MS = HOUR_MS
 LOOK_MS, TALLY_MS = 15_000, 60_000
-"""A member tells its load at each look. Without load it says only once a minute that it is there."""
+"""A member reports its load every `LOOK_MS`. While idle, it only sends a heartbeat every `TALLY_MS`."""
 SILENCE_MS = 5 * TALLY_MS // 2
 TURN_MS = 2 * LOOK_MS
-"""The leader proposes first. Each further seat waits so much longer."""
+"""The leader proposes a bill first. Each further voting replica waits this much longer."""
 QUARREL_MS = 600_000
-"""If a bill is due for so long, the seats disagree about who was missing. Then the doubt counts for that member."""
+"""If a bill is overdue this long, the replicas disagree about who was absent, and it then lists nobody as absent."""
 CLOCKS_MS = 5_000
 FUEL_LOOKS = 8
-"""A bill has at least the fuel that a seat saw so many looks ago."""
+"""A bill must include at least the fuel that the replica observed this many ticks ago."""
 
 UP_PER_MILLE, UP_MS = 700, 30_000
 DOWN_PER_MILLE, DOWN_MS = 300, 300_000
@@ -35,7 +34,7 @@ AIM_PER_MILLE = 500
 
 
 class BillWatch:
-    """The view of the seat `own`. It lives in memory: after a restart the seat has missed nobody yet."""
+    """What the replica `own` has observed since the last bill. It is not saved, so a restart forgets all absences."""
 
     def __init__(self, own: NodeId, record: ServiceRecord, now_ms: int) -> None:
         self.record, self._own = record, own
@@ -62,18 +61,18 @@ class BillWatch:
             self._watched_ms = 0
             self._due_ms = None
             self._has_newcomer = False
-        # If the ledger has found no more copies, it is asked again only with the next bill that is due anyway.
+        # If the ledger could not add enough read replicas, request them again only with the next regular bill.
         if is_billed or record.terms != before.terms:
             self._lacks_copies = is_billed and self._copies(now_ms) > len(record.copies)
 
     def hear(self, member: NodeId, tally: MemberTally, now_ms: int) -> None:
-        """A member that lacks messages of the last bill does not keep the service."""
+        """Record a member's heartbeat, unless that member lacks messages that the last bill already covered."""
         if member in self._heard and tally.count >= self.record.meter.count:
             self._heard[member], self._loads[member] = now_ms, LoadSample(now_ms, tally.load_per_mille)
 
     def tick(self, now_ms: int, fuel: int = 0) -> None:
         """Call this every `LOOK_MS`, with the fuel of the agreed head."""
-        if self.record.status != "ended":  # after the end, the seats that were a slot behind never catch up
+        if self.record.status != "ended":  # after the end, replicas that were a slot behind never catch up
             self._fuels.append(fuel)
         passed, self._ticked_ms = min(max(0, now_ms - self._ticked_ms), TALLY_MS), now_ms
         self._watched_ms += passed
@@ -110,7 +109,7 @@ class BillWatch:
         )
 
     def why_unfair(self, bill: ServiceBill, head: ServiceHead, stored_bytes: int, now_ms: int) -> str:
-        """Why this seat does not sign the bill, or an empty text. `head` is agreed."""
+        """Return why this replica refuses to sign the bill, or "". `head` must be agreed."""
         record, missing = self.record, set(bill.missing)
         present, wanted = len(record.copies), self._copies(now_ms)
         faults = {
@@ -133,7 +132,7 @@ class BillWatch:
         return next((fault for fault, is_so in faults.items() if is_so), "")
 
     def _away(self, quarters: int) -> set[NodeId]:
-        """The members that were silent for more than so much of the time."""
+        """Return the members that were silent for more than `quarters` / 4 of the observed time."""
         if not self._watched_ms:
             return self._silent(self._ticked_ms)
         return {one for one in self.record.members if 4 * self._absent_ms[one] > quarters * self._watched_ms}
@@ -148,9 +147,8 @@ class BillWatch:
         return wanted_copies(self.record, self._samples) if can_work(self.record, now_ms) else 0
 
 
-# The autoscaler: how many read replicas the load of a service asks for (docs/adr/services.md). The load is how busy
-# its members are with reads, on average. Each change aims at a load of 50 %. That is far from both marks, so the
-# number does not swing.
+# The autoscaler (docs/adr/services.md). The load is the members' average utilization by reads. Each change aims at 50
+# %, which is far from both thresholds, so the number of read replicas does not oscillate.
 
 
 class LoadSample(NamedTuple):
@@ -159,7 +157,7 @@ class LoadSample(NamedTuple):
 
 
 def wanted_copies(record: ServiceRecord, samples: Sequence[LoadSample]) -> int:
-    """`samples` are those since the members last changed, the oldest first."""
+    """Return the desired number of read replicas. `samples` date from the last change of members, oldest first."""
     seats, copies = len(record.seats), len(record.copies)
     lately, long = _last(samples, UP_MS), _last(samples, DOWN_MS)
     if lately and min(lately) >= UP_PER_MILLE:
@@ -170,13 +168,13 @@ def wanted_copies(record: ServiceRecord, samples: Sequence[LoadSample]) -> int:
 
 
 def recent(samples: Sequence[LoadSample], span_ms: int = DOWN_MS) -> Sequence[LoadSample]:
-    """The fewest of the newest samples that cover the span, or all."""
+    """Return the fewest recent samples that cover the span, or all samples if they do not cover it."""
     old = sum(sample.time_ms <= samples[-1].time_ms - span_ms for sample in samples)
     return samples[max(0, old - 1) :]
 
 
 def _last(samples: Sequence[LoadSample], span_ms: int) -> list[int]:
-    """The loads of the span. There are none until the samples cover all of it."""
+    """Return the loads within the span, or an empty list until the samples cover all of it."""
     found = recent(samples, span_ms)
     return [sample.per_mille for sample in found] if found and found[-1].time_ms - found[0].time_ms >= span_ms else []
 

@@ -1,8 +1,8 @@
-"""The rules by which the members of a native service decide a block before it is opened (docs/adr/services.md).
+"""The rules by which the members of a native service decide a block before it is proposed (docs/adr/services.md).
 
-Two runs of a native call may end differently. So the leader first sends a draft, and each member runs it and signs the
-digest of each message's end. The block is a prefix of the draft. It names the ends that a quorum has reached, and its
-last message may be undone. The functions here check no signatures and read no clock.
+Two runs of a native call may differ. So the leader first sends a draft, and each member runs it and signs the digest of
+each message's result (its *end*). The block is a prefix of the draft. It lists the ends that a quorum agrees on, and
+its last message may be *undone* (rolled back). The functions here check no signatures and read no clock.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from quorate.products.services.rules.admission import MESSAGE_OVERHEAD_BYTES, me
 IMPORT_WAIT_MS = 60_000
 """Members and gateways allow this time for an import of the app before a call."""
 CLOCK_TIMES_RUN_MS = 3
-"""By the clock, a call may take so many times its `run_ms`."""
+"""The wall-clock time of a call may be this multiple of its `run_ms`."""
 GRACE_MS = 2_000
 """How long a leader waits for the last member's result, if that could still complete a quorum."""
 OBJECTION_MS = GRACE_MS // 2
@@ -38,14 +38,14 @@ that arrives just too late for an honest leader does not count against it."""
 DRAFT_BYTES = 64 * MIB
 """A member holds the new chunks of a draft in memory. Once they exceed this size, it runs no further message."""
 NOT_RUN = Digest(bytes(DIGEST_BYTES))
-"""Stands for the end of such a message, which stays in the queue."""
+"""The placeholder result for a message that was skipped because of `DRAFT_BYTES`. That message stays queued."""
 
 Judgement: TypeAlias = Literal["proven", "unproven", "false"]
 
 
 class Agreement(NamedTuple):
-    """A quorum has reached `ends` for the first messages. The next message, if any, has no quorum so far. If the
-    agreement `is_final`, the missing results cannot change that."""
+    """The results on which a quorum agrees, for a prefix of the draft. If `is_final`, missing votes cannot extend
+    it."""
 
     ends: tuple[Digest, ...]
     is_final: bool
@@ -57,7 +57,7 @@ def describe_draft(term: int, slot: MessageSlot) -> DraftResult:
 
 
 def covers(result: DraftResult, draft: DraftResult) -> bool:
-    """Return whether `result` comes from a run that began with the messages of `draft`, at its place and time."""
+    """Return whether `result` comes from a run that began with the messages of `draft`, at its position and time."""
     return len(result.ends) == len(result.messages) and draft == replace(
         result, messages=result.messages[: len(draft.messages)], ends=()
     )
@@ -84,15 +84,14 @@ def find_agreement(record: ServiceRecord, results: Sequence[DraftResult], count:
 def count_decided(
     draft: MessageSlot, results: Sequence[DraftResult], agreement: Agreement, waited_ms: int
 ) -> int | None:
-    """Return how many messages of the draft the block takes, or None if the leader must wait for another result.
-
-    If that is more than `agreement` has ends, the last one is undone. The leader has had a quorum of results for
-    `waited_ms`."""
+    """Return how many messages of the draft go into the block, or None if the leader must wait for another result.
+    Any message beyond `agreement.ends` is undone. `waited_ms` is the time since a quorum of results arrived.
+    """
     kept = len(agreement.ends)
     if kept == len(draft.messages):
         return kept
-    # If a member was lost at an earlier message, this one gets another run. A tick alone is no progress, because the
-    # next draft may begin with a tick again.
+    # If a member diverged at an earlier message, rerun this one instead of undoing it. A tick alone does not count as
+    # progress, because the next draft may begin with a tick again.
     has_progress = any(message.origin != "timer" for message in draft.messages[:kept])
     if has_progress and any(result.ends[:kept] != agreement.ends or result.ends[kept] == NOT_RUN for result in results):
         return kept
@@ -100,7 +99,7 @@ def count_decided(
 
 
 def build_block(draft: MessageSlot, ends: tuple[Digest, ...], logs: Sequence[bytes]) -> MessageSlot:
-    """Return the block with one message of the draft for each of the `logs`, which are cut to the room that is left."""
+    """Return the block with one message of the draft for each of the `logs`, which are truncated to fit."""
     messages = draft.messages[: len(logs)]
     room = max(0, SLOT_BYTES_MAX - 4 * MESSAGE_OVERHEAD_BYTES - sum(map(message_bytes, messages)))
     if sum(map(len, logs)) > room:
@@ -116,9 +115,9 @@ def count_undone(slot: MessageSlot) -> int:
 def judge_block(
     record: ServiceRecord, slot: MessageSlot, draft: DraftResult, signed: Iterable[SignedDraftResult]
 ) -> Judgement:
-    """Return whether the results that the leader shows bear out the decision in `slot`, which `draft` describes.
-
-    An undo is `unproven` if the member whose result is missing could complete a quorum."""
+    """Return whether the leader's signed results support the decision in `slot`, which `draft` describes.
+    An undo is `unproven` if the member whose result is missing could complete a quorum.
+    """
     decision, count = slot.decision, len(slot.messages)
     if decision is None or len(decision.logs) != count or count_undone(slot) not in (0, 1):
         return "false"
@@ -133,9 +132,7 @@ def judge_block(
 
 
 def choose_draft_size(size: int, block: MessageSlot) -> int:
-    """Return the most messages of the next draft, after one of at most `size` has led to `block`.
-
-    What follows an undone message has run in vain. Short drafts keep a series of splits from multiplying that work."""
+    """Return the size limit of the next draft. It drops to 1 after an undo, which wastes all later messages' runs."""
     return 1 if count_undone(block) else min(SLOT_MESSAGES_MAX, 2 * size)
 
 

@@ -1,5 +1,4 @@
-"""The failure detector: when a member suspects its leader, and when it gives up the term. No clock here can make a
-service lose an answer."""
+"""Decides when a member suspects its leader and votes to end the term. Bad timing here cannot lose a response."""
 
 from __future__ import annotations
 
@@ -11,22 +10,22 @@ from quorate.model.services.service import ServiceRecord
 from quorate.model.units import NodeId
 
 BEAT_MS = 250
-"""How often a leader that is awake says so, and how often a member repeats what has no answer."""
+"""How often an active leader sends a heartbeat, and how often a member resends an unanswered message."""
 SILENCE_MS = 1_000
 EXPECTED_MS_MIN = 400
 UNANSWERED_MS = 5_000
 CROWDED_OUT_MS = 30_000
-"""A leader may fill its slots with other messages for so long."""
+"""How long a leader may keep a message waiting while it fills its slots with other messages."""
 DOUBT_MS = 2_000
-"""How long a doubt counts."""
+"""How long a member's announced suspicion stays valid."""
 ABSENT_MS = 300_000
 WRONG_RESULTS_MAX = 3
-"""So many in an hour cost a member its seat."""
+"""A member that signs this many wrong results within an hour is replaced."""
 
 
 class Expectation(NamedTuple):
-    """A member has expected something of its leader `since_ms`. It last heard the leader at `heard_ms`, and the service
-    last moved at `moved_ms`. A message that it `is_passed_over` for has missed a slot that had room."""
+    """A member's wait for its leader, which began at `since_ms`. The leader's last message came at `heard_ms`, and the
+    service last progressed at `moved_ms`. `is_passed_over` is set if the leader has skipped a waiting message."""
 
     since_ms: int
     heard_ms: int
@@ -35,7 +34,7 @@ class Expectation(NamedTuple):
 
 
 def doubts(wait: Expectation, now_ms: int) -> bool:
-    # A leader that slept was not silent. It has a whole second from the time when it was needed.
+    # An idle leader sends no heartbeats, so it gets a full second from the time when it was first needed.
     was_awake = wait.heard_ms > wait.since_ms - SILENCE_MS
     silent_ms = now_ms - (wait.heard_ms if was_awake else wait.since_ms)
     is_silent = silent_ms > SILENCE_MS and now_ms - wait.since_ms > EXPECTED_MS_MIN
@@ -43,8 +42,9 @@ def doubts(wait: Expectation, now_ms: int) -> bool:
 
 
 def ends_term(record: ServiceRecord, wishes: Mapping[NodeId, NodeId | None], vowed: Set[NodeId]) -> bool:
-    """`wishes` has those who want the next term, each with the member that it should be without. One liar cannot end a
-    term, unless it leads. A member is replaced only if all others wish it, so that any three vows show it."""
+    """Return whether to end the term. `wishes` maps each requester to the member that it wants replaced, if any, and
+    `vowed` are the members that have cast a view-change vote. One faulty member cannot end a term unless it leads. A
+    replacement needs all other members, so that any three votes show it."""
     doubting = vowed | {member for member, without in wishes.items() if without is None}
     against = Counter(without for without in wishes.values() if without is not None)
     return (

@@ -1,7 +1,7 @@
-"""A gateway signs each message of a visitor, and every member checks that (docs/adr/services.md).
+"""A gateway signs each message of a visitor, and every member verifies the signature (docs/adr/services.md).
 
-A leader may be a gateway too, and could sign a visitor's message again with other headers. So the name of a message
-follows from its headers: with other ones it is another message, and the visitor's own still waits.
+A leader may be a gateway too, and could re-sign a visitor's message with other headers. So a message's name is derived
+from its headers: an altered copy is a different message, and the original still has to be served.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _VISIT = "service visit"
 
 
 def idempotent_name(request: WebRequest) -> Digest | None:
-    """The same at every gateway and in every try. Who guesses the key of a signed-in visitor gets nothing."""
+    """Derive a message name from the Idempotency-Key and the credentials, so that a guessed key reveals nothing."""
     named = ("idempotency-key", "authorization", "cookie")
     key, *who = ("\n".join(one.value for one in request.headers if one.name == name).encode() for name in named)
     return digest("idempotency key", key, *who) if key else None
@@ -42,7 +42,7 @@ def signed_visit(gateway: Identity, network: Digest, service: Digest, message: S
 def gateway_refusal(
     record: ServiceRecord, network: Digest, message: ServiceMessage, keys_of: Callable[[NodeId], KeyBundle | None]
 ) -> WebReply | None:
-    """Why no member takes this message of a visitor. `keys_of` knows the present members of the network."""
+    """Return the error reply for a badly signed visitor's message. `keys_of` returns a current node's keys."""
     try:
         warrant = decode(message.warrant, GatewayWarrant)
         if record.terms.gateways and warrant.gateway not in record.terms.gateways:

@@ -1,4 +1,5 @@
-"""A letter of one service is a message of another, once enough members of the first have signed it."""
+"""Turns a *letter*, which one service sends to another, into a message once enough of the sender's members signed
+it."""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ from quorate.model.services.web import OWN_PATHS, WebRequest
 from quorate.model.units import Digest
 
 LETTERS_PATH = OWN_PATHS + "letter/"
-"""The name of the sender follows."""
+"""The path prefix of a delivered letter. The sender's name is appended."""
 
 
 def named_letter(key: ServiceKey, letter: ServiceLetter) -> NamedLetter:
@@ -25,7 +26,7 @@ def named_letter(key: ServiceKey, letter: ServiceLetter) -> NamedLetter:
 def letter_message(
     sender: ServiceRecord, named: NamedLetter, signatures: Iterable[SeatSignature] = ()
 ) -> ServiceMessage:
-    """Its id does not depend on the signatures."""
+    """Return the message that delivers a letter. Its id does not depend on the signatures."""
     request = WebRequest("POST", LETTERS_PATH + sender.name, (), named.letter.data)
     warrant = LetterWarrant(sender.service, named.letter.number, tuple(signatures))
     return ServiceMessage(named.name, "service", request, encode(warrant))
@@ -39,7 +40,7 @@ def is_letter_for(
     except MalformedBytes:
         return False
     sender, data = record_of(warrant.service), message.request.body
-    # The name of a service that has ended may belong to another by now.
+    # The name of a service that has ended may belong to another service by now.
     if sender is None or sender.status == "ended" or len(data) > SENT_BYTES_MAX:
         return False
     named = NamedLetter(ServiceLetter(sender.service, warrant.number, receiver.name, data), message.name)

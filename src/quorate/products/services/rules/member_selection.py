@@ -1,4 +1,4 @@
-"""Which member a gateway asks first, and what it believes of the members' outlooks. Times are in milliseconds."""
+"""Ranks a service's members for a gateway, and evaluates their status reports ("outlooks"). Times are in ms."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.model.services.service_reads import FULL_LOAD, OutlookShown
 from quorate.model.units import Digest, NodeId
 
 SILENCE_MS = 300
-"""A gateway waits at least so long for one member before it also asks others."""
+"""The minimum time that a gateway waits for one member before it also queries others."""
 SILENCE_MS_MAX = 2_000
 SLOW_FOR_MS, DOUBTED_FOR_MS, LIAR_FOR_MS = 5_000, 60_000, 24 * 3_600_000
 SHOWN_FOR_MS = 5_000
@@ -23,8 +23,9 @@ AVOIDED_FOR_MS = 600_000
 
 @dataclass
 class MemberGauge:
-    """`asked` counts the gateway's own open questions. A member that is avoided is asked last, and one that is
-    barred is not asked."""
+    """A gateway's statistics for one member. `asked` counts open requests, and `shown` is the latest status report.
+    A slow or avoided member is queried last, and a barred member is not queried at all.
+    """
 
     trip_ms: float | None = None
     asked: int = 0
@@ -37,8 +38,8 @@ class MemberGauge:
 
     def count_contradiction(self, now: int) -> bool:
         """Count a reply of a native app that the other members contradict. Return whether the member is now avoided.
-
-        A visitor can make honest members differ, so this never bars a member: the service keeps all its readers."""
+        A visitor can make honest members differ, so this never bars a member.
+        """
         recent = (one for one in self.contradicted_ms if now - one < CONTRADICTION_COUNTS_MS)
         self.contradicted_ms = (*recent, now)[-CONTRADICTIONS_MAX:]
         if len(self.contradicted_ms) < CONTRADICTIONS_MAX:
@@ -48,7 +49,7 @@ class MemberGauge:
 
 
 class SiteVersion(NamedTuple):
-    """`site` is the folder, or None for an app."""
+    """The deployed version of a service. `site` is the root directory of a static site, or None for an app."""
 
     version: int
     site: Digest | None
@@ -57,7 +58,7 @@ class SiteVersion(NamedTuple):
 
 
 def smoothed(before: float | None, sample: float) -> float:
-    """One late answer must not move the readers, so a rise counts less than a fall."""
+    """Update a moving average. A rise counts less than a fall, so that one late response does not shift the traffic."""
     return sample if before is None else before + (sample - before) / (2 if sample < before else 8)
 
 
@@ -66,14 +67,14 @@ def patience_ms(usual_ms: float) -> float:
 
 
 class MemberGauges(defaultdict[NodeId, MemberGauge]):
-    """The members of one service. `work_ms` is what a read takes beside the way there and back."""
+    """The statistics of one service's members. `work_ms` is the time that a read takes, without the round trip."""
 
     def __init__(self) -> None:
         super().__init__(MemberGauge)
         self.work_ms = 1.0
 
     def ranked(self, members: Sequence[NodeId], absent: Collection[NodeId], now: int) -> list[NodeId]:
-        """Who will probably answer first comes first. So reads spread when the nearest member has a queue."""
+        """Return the members by expected response time, so that reads spread out when the nearest one has a queue."""
 
         def place(member: NodeId) -> tuple[bool, float]:
             gauge = self[member]
@@ -89,19 +90,19 @@ class MemberGauges(defaultdict[NodeId, MemberGauge]):
         self.work_ms += (work_ms - self.work_ms) / 4
 
     def outlooks(self, record: ServiceRecord, now: int) -> list[OutlookShown]:
-        """The newest first. Only seats count, because nothing limits how many copies lie."""
+        """Return the voting replicas' recent reports, newest first. Any number of read replicas could be malicious."""
         gauges = sorted((self[seat.member] for seat in record.seats), key=lambda gauge: -gauge.shown_ms)
         return [gauge.shown for gauge in gauges if gauge.shown and now - gauge.shown_ms <= SHOWN_FOR_MS]
 
 
 def confirmed_version(outlooks: Sequence[OutlookShown], liars_max: int) -> SiteVersion | None:
-    """The newest that an honest member has among those who say it."""
+    """Return the newest version that enough members report to include an honest one."""
     said = Counter(SiteVersion(one.version, one.site, one.upload_bytes, one.run_ms) for one in outlooks)
     return max((one for one, count in said.items() if count > liars_max), key=lambda one: one.version, default=None)
 
 
 def confirmed_halt(outlooks: Sequence[OutlookShown], liars_max: int) -> str:
-    """What enough members have said last. The others may not have answered yet."""
+    """Return the halt reason, or "", that enough of the newest reports share. Older reports may be outdated."""
     said = Counter[str]()
     for outlook in outlooks:
         said[outlook.halted] += 1

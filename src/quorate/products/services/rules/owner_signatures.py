@@ -1,4 +1,4 @@
-"""What the owner of a service signs without the ledger: new releases, and permits for the node that calls."""
+"""The owner's signatures that bypass the ledger: orders to deploy a release, and permits for the calling node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.model.units import Digest, Millis, NodeId
 
 RELEASE_PATH = OWN_PATHS + "release"
 ORDER_BYTES_MAX = 512
-"""Anybody can send a false order, and a mebibyte of noise is slow to refuse."""
+"""The size limit of an order. Anybody can send a forged one, and decoding a mebibyte of garbage is slow."""
 _ORDER, _PERMIT = "service order", "service permit"
 _TRAFFIC_PERMIT = "service traffic permit"
 
@@ -24,7 +24,7 @@ def order_request(order: ReleaseOrder) -> WebRequest:
 
 
 def order_message(owner: Identity, network: Digest, order: ReleaseOrder, name: bytes) -> ServiceMessage:
-    """`name` has 32 random bytes."""
+    """Return a signed message that orders a release. `name` must be 32 random bytes."""
     request = order_request(order)
     return ServiceMessage(name, "owner", request, owner.sign(_ORDER, network, _order_digest(name, request)))
 
@@ -56,7 +56,7 @@ def is_owners_permit(record: ServiceRecord, network: Digest, permit: OwnerPermit
 
 
 def sign_traffic_permit(owner: Identity, network: Digest, service: Digest, node: NodeId) -> OwnerPermit:
-    """Let `node` ask for the traffic of a service, and for nothing else, until the owner's keys are replaced."""
+    """Permit `node` to query a service's traffic, and nothing else, until the owner's keys are replaced."""
     return OwnerPermit(node, Millis(0), owner.sign(_TRAFFIC_PERMIT, network, _permit_digest(service, node, 0)))
 
 

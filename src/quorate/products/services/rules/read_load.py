@@ -1,4 +1,4 @@
-"""The meter of a member's load from the reads of one service."""
+"""Measures how busy a member is with the reads of one service."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ WINDOW_S = 10
 
 
 class ReadMeter:
-    """The load is the part of the last ten seconds in which at least one read was running, in thousandths."""
+    """Tracks the load: the share of the last ten seconds in which at least one read was running, in thousandths."""
 
     def __init__(self) -> None:
         self._running = self._counted_ms = 0
         self._busy_ms = Counter[int]()
 
     def change(self, running: int, now: int) -> None:
-        """`running` is 1 when a read begins, and -1 when it ends."""
+        """Update the number of running reads: `running` is 1 when a read begins, and -1 when it ends."""
         first = now // 1000 - WINDOW_S
         for second in range(max(first, self._counted_ms // 1000), now // 1000 + 1) if self._running else ():
             self._busy_ms[second] += min(now, 1000 * second + 1000) - max(self._counted_ms, 1000 * second)

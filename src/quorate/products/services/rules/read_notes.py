@@ -1,4 +1,4 @@
-"""Decides which notes about reads are about the same thing, so that only the latest of them is kept."""
+"""Deduplicates the log entries ("notes") about failed reads, so that only the latest of each kind is kept."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sealed calls, for both sides, and reading a history through them."""
+"""Encrypts and decrypts calls to a service's members and their replies, and reads the history through such calls."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def sealed_call(
 
 
 def question_in(key: ServiceKey, call: SealedCall) -> bytes:
-    """Raises BadSeal."""
+    """Return the decrypted request of a call. Raises BadSeal."""
     return key.open(b"call" + call.member + call.nonce, call.sealed)
 
 
@@ -39,7 +39,7 @@ def sealed_reply(key: ServiceKey, call: SealedCall, answer: Value) -> SealedRepl
 
 
 def answer_in(key: ServiceKey, call: SealedCall, reply: SealedReply, kind: type[V], *others: type[V]) -> V:
-    """An answer of one of these kinds. Raises NotServing with the member's reason if it declines, or a PeerError."""
+    """Decode a reply as one of these types. Raises a PeerError, or NotServing if the member declined."""
     if not reply.sealed:
         raise NotServing("this provider does not have the encryption key of the service yet", field="member")
     body = key.open(b"reply" + call.member + call.nonce, reply.sealed)
@@ -49,8 +49,7 @@ def answer_in(key: ServiceKey, call: SealedCall, reply: SealedReply, kind: type[
 
 
 async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) -> AsyncIterator[SlotEntry]:
-    """The entry with message `number`, and the next ones, as far as the member has them. Nothing is checked but their
-    numbers: see `is_entry_of`."""
+    """Yield a member's entries, starting at message `number`. Only their numbers are checked: see `is_entry_of`."""
     while number >= 0:
         part = await ask(AskHistory(number, backwards, 0))
         if not part.entries:
@@ -66,7 +65,7 @@ async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) 
 
 
 async def _whole(ask: AskMember, number: int, first: HistoryPart) -> bytes:
-    """Each part but the last must be full, or a liar could give one byte at a time."""
+    """Fetch a large entry. All parts but the last must be full, or a malicious member could send single bytes."""
     body = bytearray()
     part = first
     while part.entries and len(part.entries[0]) >= min(CALL_BYTES_MAX, first.first_bytes - len(body)):

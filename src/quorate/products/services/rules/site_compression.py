@@ -1,5 +1,5 @@
-"""gzip for the files of sites. Each piece is deflated by itself, so a file of any size needs the memory of one piece,
-holds the loop for the time of one piece, and can be cached in pieces."""
+"""gzip for static sites. Each chunk is deflated separately, which bounds the memory use and the time for which the
+event loop is blocked, and lets compressed chunks be cached."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 
 _HEADER = b"\x1f\x8b\x08\0\0\0\0\0\0\xff"
-"""Deflate, with no name and no time."""
+"""The gzip header: deflate, without a file name or a timestamp."""
 _LAST_BLOCK = b"\x03\0"
 _WANTED = re.compile(r"gzip(;q=(1(\.0*)?|0\.0*[1-9][0-9]*))?")
 
@@ -20,7 +20,7 @@ def accepts_gzip(accept_encoding: str) -> bool:
 
 
 def deflated(data: bytes) -> bytes:
-    """Blocks that end at a whole byte, so that others can follow."""
+    """Compress data into deflate blocks that end at a byte boundary, so that more blocks can be appended."""
     compressor = zlib.compressobj(wbits=-zlib.MAX_WBITS)
     return compressor.compress(data) + compressor.flush(zlib.Z_SYNC_FLUSH)
 
@@ -28,7 +28,7 @@ def deflated(data: bytes) -> bytes:
 async def gzipped(
     parts: AsyncGenerator[bytes, None], size_bytes: int, deflate: Callable[[int, bytes], bytes]
 ) -> AsyncGenerator[bytes, None]:
-    """One part for each of `parts`, which have `size_bytes` in all. `deflate` gets a part with its offset."""
+    """Yield a gzip stream for `parts`, which total `size_bytes`. `deflate` is called with each offset and part."""
     checksum = offset = 0
     async with aclosing(parts):
         async for part in parts:

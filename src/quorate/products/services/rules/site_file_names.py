@@ -1,4 +1,4 @@
-"""What the name of a site's file says: its type, whether it shrinks, and whether it can ever change."""
+"""Infers from a file's name its media type, whether it is compressible, and whether it is immutable."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ MEDIA_TYPES = {
 _COMPRESSIBLE = re.compile(r"text/.*|.*[/+](json|xml|wasm|ttf|otf|x-icon|bmp)")
 _ASSET = r"\.(m?js|css|wasm|woff2?|ttf|otf|eot|svg|png|jpe?g|gif|webp|avif)"
 _CODE = r"\.(m?js|css|wasm)"
-"""People name images too freely for a guess: shop-T-shirts.jpg has the form of a hash."""
+"""The extensions for which a hash is guessed. Images are excluded: shop-T-shirts.jpg would look like a hashed name."""
 _HEX = r"[.-](?=[0-9a-f]*[a-f])(?=[0-9a-f]*[0-9])(?![0-9]{8}[a-f]\.)[0-9a-f]{8,32}(\.(chunk|bundle|min))?"
 _HASHED = re.compile(
     rf"(_next/static|_app/immutable|_astro|_nuxt)/.*{_ASSET}"
@@ -61,7 +61,7 @@ def is_compressible(name: str) -> bool:
 
 
 def has_content_hash(path: str) -> bool:
-    """Whether a bundler has named the file after its content. In doubt it has not: that costs a browser one question,
-    while the other mistake leaves it with an old file."""
+    """Return whether a bundler has put a content hash into the name. If in doubt, return False: that costs a browser
+    one request, whereas a wrong True would leave it with a stale file."""
     found = _OF_VITE.fullmatch(path)
     return bool((found and not _WORDS.fullmatch(found[1])) or _HASHED.fullmatch(path))

@@ -1,4 +1,4 @@
-"""Reads from one member, and now and then has others read the same again."""
+"""Sends a read to one member, and verifies a random sample of reads by repeating them on other members."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CHECK_ONE_IN = 20
 
 
 async def read_app(upstream: Upstream, request: WebRequest, least: int) -> WebReply | set[PassReason]:
-    """The reply, or why the members have passed."""
+    """Return the reply from a state with at least `least` messages, or the reasons why the members declined."""
     node, ask = upstream.node, AskRead(upstream.record.service, upstream.nonce(), request, least, None)
     began = node.now()
     reasons = Counter[PassReason]()
@@ -50,7 +50,7 @@ async def read_app(upstream: Upstream, request: WebRequest, least: int) -> WebRe
         return set(reasons)
     member, served = found[0]
     upstream.gauges.worked(member, node.now() - began, queued.get(member, 0))
-    # A draw of its own, because the member has seen the nonce.
+    # Use fresh randomness, because the member has seen the request's nonce.
     if int.from_bytes(upstream.nonce()) % CHECK_ONE_IN == 0:
         node.spawn_contained(member, _check(upstream, replace(ask, again=served.moment), member, served))
     return await fetch_whole_reply(upstream, member, served)
@@ -62,13 +62,13 @@ def _is_signed(upstream: Upstream, member: NodeId, ask: AskRead, served: ReadSer
 
 
 async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadServed) -> None:
-    """Ask seats until more of them say one thing than can lie, and judge the members that have said something else."""
+    """Repeat a read on voting replicas until an honest one confirms a reply, and penalize members that differ."""
     record = upstream.record
     given = {reader: served}
     unknown = list[NodeId]()
 
     def find_confirmed() -> ReadServed | None:
-        # Whether the app is native is part of the vote, so that one liar cannot choose how members are judged.
+        # `is_native` is part of the vote, so that one malicious member cannot choose which rule is applied.
         seats = [one for member, one in given.items() if record.seat_of(member)]
         votes = Counter((one.reply, one.is_native) for one in seats)
         return next((one for one in seats if votes[one.reply, one.is_native] > record.liars_max), None)
@@ -82,14 +82,14 @@ async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadS
         elif isinstance(answer, ReadPassed) and answer.reason in ("unknown", "behind"):
             unknown.append(member)
         confirmed = find_confirmed()
-        # The seats of a native app may be split in halves, so the last one can still side with the reader.
+        # With a native app, replicas may split evenly, so the last one can still confirm the first reader.
         return confirmed is not None and (not confirmed.is_native or is_shared())
 
     await upstream.in_turn([seat for seat in upstream.seats if seat != reader], ask.nonce, ask, takes, READ_MS)
     confirmed = find_confirmed()
     if confirmed is None:
         if len(unknown) >= record.needed:
-            # It may have invented the moment, or may only be far behind.
+            # The first reader may have invented the state that it read, or may only be far behind.
             upstream.gauges[reader].slow_until = upstream.node.now() + DOUBTED_FOR_MS
     elif not confirmed.is_native:
         for member, one in given.items():
@@ -119,9 +119,8 @@ def _note_contradiction(upstream: Upstream, member: NodeId) -> None:
 
 
 async def fetch_whole_reply(upstream: Upstream, member: NodeId, served: ReadServed) -> WebReply | set[PassReason]:
-    """Return the reply with its body in it. The member's signature covers the root, and so each chunk.
-
-    A member that withholds the chunks is asked last for a while, and the reason is `unknown`.
+    """Return the reply with its full body, whose chunks are covered by the member's signature of their root.
+    If the member withholds them, it is queried last for a while, and the result is `{"unknown"}`.
     """
     reply = served.reply
     if reply.chunked is None:

@@ -1,4 +1,4 @@
-"""Serves sites from pieces. A piece proves itself by its digest, so any member may give it."""
+"""Serves static sites from cached chunks. Each chunk is verified by its digest, so any member may supply it."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from quorate.products.services.rules.static_sites import page_of
 CACHE_BYTES = 64 * MIB
 DEFLATED_BYTES = 16 * MIB
 WHOLE_BYTES_MAX = 32 * KIB
-"""A file up to this size is answered without a stream, which would cost more than the file."""
+"""A file up to this size is sent in one part, because a stream would cost more than the file itself."""
 PIECE_BYTES = 256
-"""What a piece counts in the cache beside its content."""
+"""The overhead that is counted for each cache entry, in addition to its content."""
 FETCH_MS = 10_000
 
 
 class _AtHand(HeldPieces):
-    """The pieces of one request, which the cache may forget meanwhile. `missed` is the last that was looked for."""
+    """The chunks of one request, safe from cache eviction. `missed` is the digest that was last looked up."""
 
     def __init__(self, pieces: Mapping[Digest, bytes]) -> None:
         super().__init__()
@@ -44,7 +44,7 @@ class _AtHand(HeldPieces):
 
 
 class SiteCache:
-    """For all services. Each has its own entries, so no site learns from the time of an answer what another has."""
+    """The chunk cache. Entries are keyed by service, so that response times do not reveal another site's content."""
 
     def __init__(self) -> None:
         self._pieces = LRUCache[tuple[Digest, Digest], bytes](CACHE_BYTES, lambda piece: PIECE_BYTES + len(piece))
@@ -52,7 +52,7 @@ class SiteCache:
         self._coming: dict[tuple[Digest, Digest], asyncio.Event] = {}
 
     async def served(self, upstream: Upstream, folder: Digest, request: WebRequest) -> Served:
-        """Raises NotServing, or MalformedBytes if the owner's folder is none."""
+        """Serve a request. Raises NotServing, or MalformedBytes if `folder` is not a valid directory tree."""
         at_hand = _AtHand({})
         while True:
             try:
@@ -67,7 +67,7 @@ class SiteCache:
             parts = gzipped(parts, page.end, partial(self._deflate, upstream.record.service, page.file))
         if page.end - page.start <= WHOLE_BYTES_MAX:
             return Served(WebReply(page.reply.status, page.reply.headers, b"".join([part async for part in parts])))
-        first = await anext(parts)  # while the status can still say that it failed
+        first = await anext(parts)  # fail now, while an error status can still be sent
 
         async def body() -> AsyncGenerator[bytes, None]:
             async with aclosing(parts):
@@ -101,7 +101,7 @@ class SiteCache:
                     yield part
 
     async def _piece(self, upstream: Upstream, digests: Sequence[Digest]) -> bytes:
-        """The first of these. The others come along into the cache. Many visitors of one file cause one question."""
+        """Return the first of these chunks, and prefetch the others. Concurrent visitors share one request."""
         service = upstream.record.service
         key = service, digests[0]
         if key not in self._pieces and key in self._coming:
@@ -110,7 +110,7 @@ class SiteCache:
             keys = [one for digest in dict.fromkeys(digests) if (one := (service, digest)) not in self._pieces]
             keys = [one for one in keys if one not in self._coming]
             self._coming |= dict.fromkeys(keys, done := asyncio.Event())
-            # Beside this request, because others may wait for it when this visitor is gone.
+            # Fetch in a separate task, because other visitors may still be waiting after this one disconnects.
             upstream.node.spawn_contained(service, self._fetch(upstream, keys, done))
             await done.wait()
         if key not in self._pieces:

@@ -1,4 +1,4 @@
-"""One service as a gateway knows it, and the way in which the gateway asks its members."""
+"""A gateway's view of one service, and the logic by which the gateway queries its members."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from quorate.products.services.rules.member_selection import (
 )
 
 LOOK_MS = 1_000
-"""While visitors come, the gateway asks all members for their outlook so often."""
+"""How often the gateway polls all members for their status ("outlook") while visitors are active."""
 POLLS_KEPT = 4
 CURRENT_MS = 2_500
 ASK_AGAIN_MS = 1_000
@@ -62,7 +62,7 @@ def _key_of(answer: _Answer) -> bytes:
 
 
 class Upstream:
-    """`count` follows the messages that this gateway has seen agreed. `refresh` asks the ledger for a newer record."""
+    """One service at a gateway. `count` is the number of messages seen agreed. `refresh` reloads the ledger record."""
 
     def __init__(self, node: Node, record: ServiceRecord, refresh: Callable[[Upstream], None]) -> None:
         self.node, self.record = node, record
@@ -89,7 +89,7 @@ class Upstream:
         return self.node.ports.entropy.draw(DIGEST_BYTES)
 
     def request(self, key: bytes) -> contextlib.AbstractContextManager[Request[_Answer]]:
-        """Collects the answers of the members. `key` is the nonce of a question, or the id of a message."""
+        """Collect the members' responses. `key` is the nonce of a request, or the id of a message."""
         return self.node.part(_member_requests).open(key, lambda sender: sender in self.record.members)
 
     def send(self, members: Iterable[NodeId], value: Value) -> None:
@@ -111,9 +111,8 @@ class Upstream:
             self.send(self.record.members, ask)
 
     def extend_wait(self, usual_until: int, members: Iterable[NodeId], needed: int) -> int:
-        """Return the time until which a request waits for `needed` of these members. Call it again after each silence.
-
-        A native call may outlast the usual wait. It gets more time only while enough members respond to polls, so a
+        """Return the deadline for responses from `needed` of these members. Call it again after each timeout.
+        A native call may outlast the usual deadline. It gets more time only while enough members respond to polls, so a
         service whose members are down fails as early as any other.
         """
         now = self.node.now()
@@ -127,13 +126,13 @@ class Upstream:
         return usual_until
 
     def doubt_version(self) -> None:
-        """Lets `current` wait for new outlooks."""
+        """Mark the known version as stale, so that `current` waits for new status reports."""
         if self.node.now() < self._confirmed_ms + CURRENT_MS:
             self._confirmed_ms = -CURRENT_MS
             self.poll(at_once=True)
 
     async def current(self) -> None:
-        """Waits a moment for enough outlooks, unless it has recent ones."""
+        """Wait briefly until enough members have reported their status, unless recent reports exist."""
         self.poll()
         until = self._polled_ms + LOOK_MS
         while (now := self.node.now()) >= self._confirmed_ms + CURRENT_MS and now < until:
@@ -163,14 +162,14 @@ class Upstream:
                 self._shown.set()
 
     def _is_settled(self, answered: Collection[NodeId], version: SiteVersion) -> bool:
-        """If one member is ahead, a third answer may confirm its version."""
+        """Return whether enough members responded. If one reports a newer version, wait for a further response."""
         is_one_ahead = any((shown := self.gauges[one].shown) and shown.version > version.version for one in answered)
         return len(answered) >= (self.record.needed if is_one_ahead else self.record.liars_max + 1)
 
     async def in_turn(
         self, members: Iterable[NodeId], nonce: bytes, question: Value, takes: Callable[[NodeId, Value], bool], ms: int
     ) -> None:
-        """Asks the best of these members, and the next one after each silence or answer, until `takes` has enough."""
+        """Query members, best first, moving on after each timeout or response, until `takes` returns True."""
         now, members = self.node.now, list(members)
         ahead = deque(self.gauges.ranked(members, [one for one in members if self.is_away(one)], now()))
         silent: list[NodeId] = []
@@ -203,7 +202,7 @@ class Upstream:
                     until = min(until, now() + LAST_WAIT_MS)
 
     def _withdraw_read(self, question: Value, nonce: bytes, members: list[NodeId]) -> None:
-        """Keep the members that were asked in vain from counting a visitor's read a second time."""
+        """Notify the members whose response was not used, so that they do not count the read a second time."""
         is_visit = isinstance(question, AskRead) and not question.again
         if members and is_visit and self.node.members.protocol >= ReadWithdrawn.first_protocol:
             self.send(members, ReadWithdrawn(self.record.service, nonce))

@@ -1,4 +1,4 @@
-"""Writes through a gateway: sends a visitor's message to the members, and decides which answer to believe."""
+"""A gateway's write path: sends a visitor's message to the members, and decides which reply to trust."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def send_message(upstream: Upstream, message: ServiceMessage) -> Served:
 
 
 async def send_upload(upstream: Upstream, message: ServiceMessage, data: bytes) -> Served:
-    """Send a message with the large body `data`, whose chunks the seats fetch from this node meanwhile."""
+    """Send a message with the large body `data`, whose chunks the voting replicas fetch from this node meanwhile."""
     body = put_body(chunks := HeldPieces(), data)
     message = _sign(upstream, replace(message, request=replace(message.request, chunked=body)))
     with upstream.node.part(BodyTransfer).offer(message_id(message), chunks, lambda peer: peer in upstream.seats):
@@ -90,7 +90,7 @@ def _noted(upstream: Upstream, served: Served, took_ms: int | None) -> Served:
 
 
 def _believed(record: ServiceRecord, said: dict[NodeId, Value], member: NodeId, answer: Value) -> Served | None:
-    """`said` has what each seat has said without a proof. The request has checked the id of the message."""
+    """Return the reply once it is proved, or enough replicas agree on it. `claims` collects unproved replies."""
     if isinstance(answer, MessageServed):
         answered, proof = answer.answered, answer.proof
         if answered.service != record.service or answered.reply != value_digest(answer.reply):
