@@ -104,7 +104,7 @@ class BillWatch:
             fuel=head.fuel,
             minutes=head.minutes,
             stored_bytes=stored_bytes,
-            missing=() if self._is_quarrel(now_ms) else tuple(sorted(self._away(quarters=2))),
+            missing=() if self._is_overdue(now_ms) else tuple(sorted(self._find_absent(quarters=2))),
             copies=self._copies(now_ms),
         )
 
@@ -112,7 +112,7 @@ class BillWatch:
         """Return why this replica refuses to sign the bill, or "". `head` must be agreed."""
         record, missing = self.record, set(bill.missing)
         present, wanted = len(record.copies), self._copies(now_ms)
-        faults = {
+        checks = {
             "it is not the next bill": (bill.service, bill.number) != (record.service, record.meter.bills + 1),
             "it charges for more work than was done": bill.count > head.count
             or bill.fuel > head.fuel
@@ -123,15 +123,16 @@ class BillWatch:
             "it charges for the wrong amount of storage": not stored_bytes // 2 - MIB
             <= bill.stored_bytes
             <= max(stored_bytes, MIB),
-            "it omits a member that was present": not missing <= self._away(quarters=1),
-            "it pays a member that was absent": not self._is_quarrel(now_ms) and not self._away(quarters=3) <= missing,
+            "it omits a member that was present": not missing <= self._find_absent(quarters=1),
+            "it pays a member that was absent": not self._is_overdue(now_ms)
+            and not self._find_absent(quarters=3) <= missing,
             "its number of read replicas does not match the load": not min(present, wanted)
             <= bill.copies
             <= max(present, wanted),
         }
-        return next((fault for fault, is_so in faults.items() if is_so), "")
+        return next((reason for reason, applies in checks.items() if applies), "")
 
-    def _away(self, quarters: int) -> set[NodeId]:
+    def _find_absent(self, quarters: int) -> set[NodeId]:
         """Return the members that were silent for more than `quarters` / 4 of the observed time."""
         if not self._watched_ms:
             return self._silent(self._ticked_ms)
@@ -140,7 +141,7 @@ class BillWatch:
     def _silent(self, now_ms: int) -> set[NodeId]:
         return {member for member, heard in self._heard.items() if member != self._own and now_ms - heard > SILENCE_MS}
 
-    def _is_quarrel(self, now_ms: int) -> bool:
+    def _is_overdue(self, now_ms: int) -> bool:
         return self._due_ms is not None and now_ms >= self._due_ms + QUARREL_MS
 
     def _copies(self, now_ms: int) -> int:
@@ -159,7 +160,7 @@ class LoadSample(NamedTuple):
 def wanted_copies(record: ServiceRecord, samples: Sequence[LoadSample]) -> int:
     """Return the desired number of read replicas. `samples` date from the last change of members, oldest first."""
     seats, copies = len(record.seats), len(record.copies)
-    lately, long = _last(samples, UP_MS), _last(samples, DOWN_MS)
+    lately, long = _list_loads(samples, UP_MS), _list_loads(samples, DOWN_MS)
     if lately and min(lately) >= UP_PER_MILLE:
         copies = _readers_for(min(lately), seats + copies) - seats
     elif long and max(long) < DOWN_PER_MILLE:
@@ -173,7 +174,7 @@ def recent(samples: Sequence[LoadSample], span_ms: int = DOWN_MS) -> Sequence[Lo
     return samples[max(0, old - 1) :]
 
 
-def _last(samples: Sequence[LoadSample], span_ms: int) -> list[int]:
+def _list_loads(samples: Sequence[LoadSample], span_ms: int) -> list[int]:
     """Return the loads within the span, or an empty list until the samples cover all of it."""
     found = recent(samples, span_ms)
     return [sample.per_mille for sample in found] if found and found[-1].time_ms - found[0].time_ms >= span_ms else []

@@ -97,15 +97,15 @@ class MemberGauges(defaultdict[NodeId, MemberGauge]):
 
 def confirmed_version(outlooks: Sequence[OutlookShown], liars_max: int) -> SiteVersion | None:
     """Return the newest version that enough members report to include an honest one."""
-    said = Counter(SiteVersion(one.version, one.site, one.upload_bytes, one.run_ms) for one in outlooks)
-    return max((one for one, count in said.items() if count > liars_max), key=lambda one: one.version, default=None)
+    votes = Counter(SiteVersion(one.version, one.site, one.upload_bytes, one.run_ms) for one in outlooks)
+    return max((one for one, count in votes.items() if count > liars_max), key=lambda one: one.version, default=None)
 
 
 def confirmed_halt(outlooks: Sequence[OutlookShown], liars_max: int) -> str:
     """Return the halt reason, or "", that enough of the newest reports share. Older reports may be outdated."""
-    said = Counter[str]()
+    votes = Counter[str]()
     for outlook in outlooks:
-        said[outlook.halted] += 1
-        if said[outlook.halted] > liars_max:
+        votes[outlook.halted] += 1
+        if votes[outlook.halted] > liars_max:
             return outlook.halted
     return ""

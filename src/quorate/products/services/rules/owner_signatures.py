@@ -43,7 +43,7 @@ def is_owners_order(record: ServiceRecord, network: Digest, message: ServiceMess
     # With headers, the request could be too large to have a digest.
     if order is None or order.service != record.service or message.request.headers:
         return False
-    return _holds(record, network, _ORDER, _order_digest(message.name, message.request), message.warrant)
+    return _is_signed(record, network, _ORDER, _order_digest(message.name, message.request), message.warrant)
 
 
 def permit_for(owner: Identity, network: Digest, service: Digest, node: NodeId, expires_ms: Millis) -> OwnerPermit:
@@ -52,7 +52,7 @@ def permit_for(owner: Identity, network: Digest, service: Digest, node: NodeId, 
 
 def is_owners_permit(record: ServiceRecord, network: Digest, permit: OwnerPermit) -> bool:
     signed = _permit_digest(record.service, permit.node, permit.expires_ms)
-    return _holds(record, network, _PERMIT, signed, permit.signature)
+    return _is_signed(record, network, _PERMIT, signed, permit.signature)
 
 
 def sign_traffic_permit(owner: Identity, network: Digest, service: Digest, node: NodeId) -> OwnerPermit:
@@ -61,7 +61,7 @@ def sign_traffic_permit(owner: Identity, network: Digest, service: Digest, node:
 
 
 def is_traffic_permit(record: ServiceRecord, network: Digest, permit: OwnerPermit, node: NodeId) -> bool:
-    return _holds(record, network, _TRAFFIC_PERMIT, _permit_digest(record.service, node, 0), permit.signature)
+    return _is_signed(record, network, _TRAFFIC_PERMIT, _permit_digest(record.service, node, 0), permit.signature)
 
 
 def _order_digest(name: bytes, request: WebRequest) -> Digest:
@@ -72,7 +72,7 @@ def _permit_digest(service: Digest, node: bytes, expires_ms: int) -> Digest:
     return digest(_PERMIT, service, node, expires_ms.to_bytes(8, "big"))
 
 
-def _holds(record: ServiceRecord, network: Digest, domain: str, signed: Digest, signature: bytes) -> bool:
+def _is_signed(record: ServiceRecord, network: Digest, domain: str, signed: Digest, signature: bytes) -> bool:
     try:
         verify(record.owner, record.owner_keys, domain, network, signed, signature)
     except BadSignature:

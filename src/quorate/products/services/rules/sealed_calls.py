@@ -54,7 +54,9 @@ async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) 
         part = await ask(AskHistory(number, backwards, 0))
         if not part.entries:
             return
-        for body in [await _whole(ask, number, part)] if len(part.entries[0]) < part.first_bytes else part.entries:
+        for body in (
+            [await _fetch_entry(ask, number, part)] if len(part.entries[0]) < part.first_bytes else part.entries
+        ):
             entry = decode(body, SlotEntry)
             if not entry.slot.number <= number < entry.slot.number + len(entry.slot.messages):
                 raise MalformedBytes(
@@ -64,7 +66,7 @@ async def entries_from(ask: AskMember, number: int, *, backwards: bool = False) 
             number = entry.slot.number + (-1 if backwards else len(entry.slot.messages))
 
 
-async def _whole(ask: AskMember, number: int, first: HistoryPart) -> bytes:
+async def _fetch_entry(ask: AskMember, number: int, first: HistoryPart) -> bytes:
     """Fetch a large entry. All parts but the last must be full, or a malicious member could send single bytes."""
     body = bytearray()
     part = first

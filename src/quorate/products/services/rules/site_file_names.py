@@ -46,7 +46,7 @@ _HASHED = re.compile(
     rf"|.*{_HEX}{_CODE}|static/media/.*\.[0-9a-f]{{20}}{_ASSET}"  # webpack, Parcel
     r"|(main|chunk|polyfills|styles)-[A-Z2-7]{8}\.(js|css)"  # Angular
 )
-_OF_VITE = re.compile(rf"(?:[^/]+/)?assets/[^/]+-([A-Za-z0-9_-]{{8}}){_CODE}")
+_VITE_ASSET = re.compile(rf"(?:[^/]+/)?assets/[^/]+-([A-Za-z0-9_-]{{8}}){_CODE}")
 _WORDS = re.compile(r"([A-Z]?[a-z]{2,}|[Vvx]?[0-9]|[_-])+[A-Z]{0,2}[0-9]*|[A-Z]{2,4}[a-z]{4,}|[^a-z]+|[^A-Z]+")
 """Eight characters that a person may have chosen, such as SemiBold or IMG_2041."""
 
@@ -63,5 +63,5 @@ def is_compressible(name: str) -> bool:
 def has_content_hash(path: str) -> bool:
     """Return whether a bundler has put a content hash into the name. If in doubt, return False: that costs a browser
     one request, whereas a wrong True would leave it with a stale file."""
-    found = _OF_VITE.fullmatch(path)
+    found = _VITE_ASSET.fullmatch(path)
     return bool((found and not _WORDS.fullmatch(found[1])) or _HASHED.fullmatch(path))

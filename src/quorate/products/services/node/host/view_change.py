@@ -84,7 +84,7 @@ class ViewChange(Asker):
         if now - self._ticked_ms > SILENCE_MS // 2 or not self._expects_progress():
             self._since_ms = None  # if this member was itself stalled, the leader's silence proves nothing
         self._ticked_ms = now
-        self._suspicions = {member: doubt_ for member, doubt_ in self._suspicions.items() if now - doubt_[1] < DOUBT_MS}
+        self._suspicions = {member: entry for member, entry in self._suspicions.items() if now - entry[1] < DOUBT_MS}
         if not ctx.votes:
             return
         if self._expects_progress() and self._since_ms is None:

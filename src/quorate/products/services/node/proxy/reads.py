@@ -27,7 +27,7 @@ CHECK_ONE_IN = 20
 
 async def read_app(upstream: Upstream, request: WebRequest, least: int) -> WebReply | set[PassReason]:
     """Return the reply from a state with at least `least` messages, or the reasons why the members declined."""
-    node, ask = upstream.node, AskRead(upstream.record.service, upstream.nonce(), request, least, None)
+    node, req = upstream.node, AskRead(upstream.record.service, upstream.nonce(), request, least, None)
     began = node.now()
     reasons = Counter[PassReason]()
     found = list[tuple[NodeId, ReadServed]]()
@@ -40,28 +40,28 @@ async def read_app(upstream: Upstream, request: WebRequest, least: int) -> WebRe
         if (
             isinstance(answer, ReadServed)
             and answer.moment.at.count >= least
-            and _is_signed(upstream, member, ask, answer)
+            and _is_signed(upstream, member, req, answer)
         ):
             found.append((member, answer))
         return bool(found)
 
-    await upstream.in_turn(upstream.record.members, ask.nonce, ask, takes, READ_MS)
+    await upstream.in_turn(upstream.record.members, req.nonce, req, takes, READ_MS)
     if not found:
         return set(reasons)
     member, served = found[0]
     upstream.gauges.worked(member, node.now() - began, queued.get(member, 0))
     # Use fresh randomness, because the member has seen the request's nonce.
     if int.from_bytes(upstream.nonce()) % CHECK_ONE_IN == 0:
-        node.spawn_contained(member, _check(upstream, replace(ask, again=served.moment), member, served))
+        node.spawn_contained(member, _check(upstream, replace(req, again=served.moment), member, served))
     return await fetch_whole_reply(upstream, member, served)
 
 
-def _is_signed(upstream: Upstream, member: NodeId, ask: AskRead, served: ReadServed) -> bool:
+def _is_signed(upstream: Upstream, member: NodeId, req: AskRead, served: ReadServed) -> bool:
     seat = upstream.record.seat_or_copy_of(member)
-    return has_signed(seat, build_read_statement(ask, served.moment, served.reply), served.signature)
+    return has_signed(seat, build_read_statement(req, served.moment, served.reply), served.signature)
 
 
-async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadServed) -> None:
+async def _check(upstream: Upstream, req: AskRead, reader: NodeId, served: ReadServed) -> None:
     """Repeat a read on voting replicas until an honest one confirms a reply, and penalize members that differ."""
     record = upstream.record
     given = {reader: served}
@@ -77,7 +77,7 @@ async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadS
         return any(one.reply == served.reply for member, one in given.items() if member != reader)
 
     def takes(member: NodeId, answer: Value) -> bool:
-        if isinstance(answer, ReadServed) and answer.moment == ask.again and _is_signed(upstream, member, ask, answer):
+        if isinstance(answer, ReadServed) and answer.moment == req.again and _is_signed(upstream, member, req, answer):
             given[member] = answer
         elif isinstance(answer, ReadPassed) and answer.reason in ("unknown", "behind"):
             unknown.append(member)
@@ -85,7 +85,7 @@ async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadS
         # With a native app, replicas may split evenly, so the last one can still confirm the first reader.
         return confirmed is not None and (not confirmed.is_native or is_shared())
 
-    await upstream.in_turn([seat for seat in upstream.seats if seat != reader], ask.nonce, ask, takes, READ_MS)
+    await upstream.in_turn([seat for seat in upstream.seats if seat != reader], req.nonce, req, takes, READ_MS)
     confirmed = find_confirmed()
     if confirmed is None:
         if len(unknown) >= record.needed:
@@ -94,14 +94,14 @@ async def _check(upstream: Upstream, ask: AskRead, reader: NodeId, served: ReadS
     elif not confirmed.is_native:
         for member, one in given.items():
             if one.reply != confirmed.reply:
-                _bar_liar(upstream, ask, member, one)
+                _ban_member(upstream, req, member, one)
     elif served.reply != confirmed.reply and not is_shared():
         _note_contradiction(upstream, reader)
 
 
-def _bar_liar(upstream: Upstream, ask: AskRead, member: NodeId, served: ReadServed) -> None:
+def _ban_member(upstream: Upstream, req: AskRead, member: NodeId, served: ReadServed) -> None:
     upstream.gauges[member].barred_until = upstream.node.now() + LIAR_FOR_MS
-    signed = f"{encode(build_read_statement(ask, served.moment, served.reply)).hex()} {served.signature.hex()}"
+    signed = f"{encode(build_read_statement(req, served.moment, served.reply)).hex()} {served.signature.hex()}"
     text = (
         f"this member gave a false response to a read of {upstream.record.name}, and gets no reads for a day. It "
         f"signed: {signed}"

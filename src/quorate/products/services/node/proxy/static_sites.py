@@ -30,7 +30,7 @@ PIECE_BYTES = 256
 FETCH_MS = 10_000
 
 
-class _AtHand(HeldPieces):
+class _RequestChunks(HeldPieces):
     """The chunks of one request, safe from cache eviction. `missed` is the digest that was last looked up."""
 
     def __init__(self, pieces: Mapping[Digest, bytes]) -> None:
@@ -49,17 +49,17 @@ class SiteCache:
     def __init__(self) -> None:
         self._pieces = LRUCache[tuple[Digest, Digest], bytes](CACHE_BYTES, lambda piece: PIECE_BYTES + len(piece))
         self._deflated = LRUCache[tuple[Digest, Branch, int], bytes](DEFLATED_BYTES, lambda one: PIECE_BYTES + len(one))
-        self._coming: dict[tuple[Digest, Digest], asyncio.Event] = {}
+        self._fetching: dict[tuple[Digest, Digest], asyncio.Event] = {}
 
     async def served(self, upstream: Upstream, folder: Digest, request: WebRequest) -> Served:
         """Serve a request. Raises NotServing, or MalformedBytes if `folder` is not a valid directory tree."""
-        at_hand = _AtHand({})
+        local = _RequestChunks({})
         while True:
             try:
-                page = page_of(at_hand, folder, request)
+                page = page_of(local, folder, request)
                 break
             except UnknownBlob:
-                at_hand[at_hand.missed] = await self._piece(upstream, [at_hand.missed])
+                local[local.missed] = await self._get_chunk(upstream, [local.missed])
         if page.file is None:
             return Served(page.reply)
         parts = self._read(upstream, [page.file], page.start, page.end)
@@ -92,24 +92,24 @@ class SiteCache:
             at += branch.size_bytes
         for place, (branch, at) in enumerate(wanted):
             ahead = [one.piece for one, _ in wanted[place : place + SITE_PIECES_MAX]]
-            at_hand = _AtHand({branch.piece: await self._piece(upstream, ahead)})
+            local = _RequestChunks({branch.piece: await self._get_chunk(upstream, ahead)})
             if branch.kind == DATA:
-                yield next(read_file(at_hand, branch, start - at, end - at))
+                yield next(read_file(local, branch, start - at, end - at))
                 continue
-            async with aclosing(self._read(upstream, list_children(at_hand, branch), start - at, end - at)) as parts:
+            async with aclosing(self._read(upstream, list_children(local, branch), start - at, end - at)) as parts:
                 async for part in parts:
                     yield part
 
-    async def _piece(self, upstream: Upstream, digests: Sequence[Digest]) -> bytes:
+    async def _get_chunk(self, upstream: Upstream, digests: Sequence[Digest]) -> bytes:
         """Return the first of these chunks, and prefetch the others. Concurrent visitors share one request."""
         service = upstream.record.service
         key = service, digests[0]
-        if key not in self._pieces and key in self._coming:
-            await self._coming[key].wait()
+        if key not in self._pieces and key in self._fetching:
+            await self._fetching[key].wait()
         elif key not in self._pieces:
             keys = [one for digest in dict.fromkeys(digests) if (one := (service, digest)) not in self._pieces]
-            keys = [one for one in keys if one not in self._coming]
-            self._coming |= dict.fromkeys(keys, done := asyncio.Event())
+            keys = [one for one in keys if one not in self._fetching]
+            self._fetching |= dict.fromkeys(keys, done := asyncio.Event())
             # Fetch in a separate task, because other visitors may still be waiting after this one disconnects.
             upstream.node.spawn_contained(service, self._fetch(upstream, keys, done))
             await done.wait()
@@ -119,7 +119,7 @@ class SiteCache:
 
     async def _fetch(self, upstream: Upstream, keys: list[tuple[Digest, Digest]], done: asyncio.Event) -> None:
         service = upstream.record.service
-        ask = AskSitePieces(service, upstream.nonce(), tuple(digest for _, digest in keys))
+        request = AskSitePieces(service, upstream.nonce(), tuple(digest for _, digest in keys))
 
         def takes(member: NodeId, answer: Value) -> bool:
             for piece in answer.pieces if isinstance(answer, SitePiecesGiven) else ():
@@ -128,8 +128,8 @@ class SiteCache:
             return all(key in self._pieces for key in keys)
 
         try:
-            await upstream.in_turn(upstream.record.members, ask.nonce, ask, takes, FETCH_MS)
+            await upstream.in_turn(upstream.record.members, request.nonce, request, takes, FETCH_MS)
         finally:
             for key in keys:
-                del self._coming[key]
+                del self._fetching[key]
             done.set()

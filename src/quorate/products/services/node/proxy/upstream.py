@@ -106,9 +106,9 @@ class Upstream:
         now = self.node.now()
         if at_once or now >= self._polled_ms + LOOK_MS:
             self._polled_ms = now
-            ask = AskOutlook(self.record.service, self.nonce())
-            self._polls[ask.nonce] = now, set()
-            self.send(self.record.members, ask)
+            request = AskOutlook(self.record.service, self.nonce())
+            self._polls[request.nonce] = now, set()
+            self.send(self.record.members, request)
 
     def extend_wait(self, usual_until: int, members: Iterable[NodeId], needed: int) -> int:
         """Return the deadline for responses from `needed` of these members. Call it again after each timeout.
@@ -182,12 +182,12 @@ class Upstream:
                     silent.append(member := ahead.popleft())
                     gauge = self.gauges[member]
                     gauge.asked += 1
-                    counted.callback(self._unask, member)
+                    counted.callback(self._end_request, member)
                     wait_ms = patience_ms((gauge.trip_ms or 0) + gauge.asked * self.gauges.work_ms)
                     self.send([member], question)
                 else:
                     self.send(silent.copy(), question)
-                if (got := await self._from(request, silent, min(until, now() + wait_ms))) is None:
+                if (got := await self._receive(request, silent, min(until, now() + wait_ms))) is None:
                     self.refresh()
                     until = until if declined > self.record.liars_max else self.extend_wait(usual_until, silent, 1)
                     continue
@@ -207,12 +207,12 @@ class Upstream:
         if members and is_visit and self.node.members.protocol >= ReadWithdrawn.first_protocol:
             self.send(members, ReadWithdrawn(self.record.service, nonce))
 
-    async def _from(
+    async def _receive(
         self, request: Request[_Answer], members: list[NodeId], until_ms: float
     ) -> tuple[NodeId, Value] | None:
         while (got := await request.answer(until_ms - self.node.now())) and got[0] not in members:
             pass
         return got
 
-    def _unask(self, member: NodeId) -> None:
+    def _end_request(self, member: NodeId) -> None:
         self.gauges[member].asked -= 1

@@ -63,25 +63,25 @@ async def _await_reply(upstream: Upstream, message: ServiceMessage, within_ms: i
     is_upload = message.request.chunked is not None
     now, sent = upstream.node.now, MessageSent(upstream.record.service, message)
     began, leader = now(), upstream.record.leader
-    wait_ms, said = patience_ms(upstream.message_ms or 0), dict[NodeId, Value]()
+    wait_ms, claims = patience_ms(upstream.message_ms or 0), dict[NodeId, Value]()
     is_for_all = is_upload or upstream.is_away(leader) or began < upstream.gauges[leader].slow_until
     with upstream.request(message_id(message)) as request:
         while now() < (deadline := upstream.extend_wait(began + within_ms, upstream.seats, upstream.record.needed)):
             upstream.send(upstream.seats if is_for_all else [leader], sent)
             until = min(now() + wait_ms, deadline)
             while now() < until and (got := await request.answer(until - now())):
-                if served := _believed(upstream.record, said, *got):
-                    return _noted(upstream, served, None if is_upload else now() - began)
+                if served := _believed(upstream.record, claims, *got):
+                    return _record_reply(upstream, served, None if is_upload else now() - began)
                 if not is_for_all:
                     break
-            if leader not in said and not is_for_all:
+            if leader not in claims and not is_for_all:
                 upstream.gauges[leader].slow_until = now() + SLOW_FOR_MS
             upstream.refresh()
             wait_ms, is_for_all = min(SILENCE_MS_MAX, 2 * wait_ms) if is_for_all else wait_ms, True
     return Served(_describe_timeout(now() - began))
 
 
-def _noted(upstream: Upstream, served: Served, took_ms: int | None) -> Served:
+def _record_reply(upstream: Upstream, served: Served, took_ms: int | None) -> Served:
     if served.number is not None:
         upstream.count = max(upstream.count, served.number + 1)
     if served.number is not None and took_ms is not None:
@@ -89,7 +89,7 @@ def _noted(upstream: Upstream, served: Served, took_ms: int | None) -> Served:
     return served
 
 
-def _believed(record: ServiceRecord, said: dict[NodeId, Value], member: NodeId, answer: Value) -> Served | None:
+def _believed(record: ServiceRecord, claims: dict[NodeId, Value], member: NodeId, answer: Value) -> Served | None:
     """Return the reply once it is proved, or enough replicas agree on it. `claims` collects unproved replies."""
     if isinstance(answer, MessageServed):
         answered, proof = answer.answered, answer.proof
@@ -98,10 +98,10 @@ def _believed(record: ServiceRecord, said: dict[NodeId, Value], member: NodeId, 
         served = Served(answer.reply, record.service, answered.number)
         if proof and is_leaf(answered, proof) and _is_agreed(record, proof.agreed):
             return served
-        said[member] = answered
+        claims[member] = answered
     elif isinstance(answer, MessageRefused):
-        served, said[member] = Served(answer.reply), answer
+        served, claims[member] = Served(answer.reply), answer
     else:
         return None
-    votes = Counter(claim for one, claim in said.items() if record.seat_of(one))
-    return served if votes[said[member]] > record.liars_max else None
+    votes = Counter(claim for one, claim in claims.items() if record.seat_of(one))
+    return served if votes[claims[member]] > record.liars_max else None
