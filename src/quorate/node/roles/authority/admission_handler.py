@@ -1,4 +1,4 @@
-"""Answers the bytes of a stranger with bytes. Only a signed request with a good invitation reaches the node's loop."""
+"""Handles unauthenticated requests to the admission endpoint. Only a signed, valid join reaches the node's loop."""
 
 from __future__ import annotations
 
@@ -26,11 +26,12 @@ from quorate.node.roles.authority.desk_naming import desk_of
 from quorate.node.roles.authority.role import AuthorityRole
 
 STRANGER = bytes(4)
-"""Who the log blames. All strangers share one name, and so one line a minute for each kind of fault."""
+"""The source id in the log for all unauthenticated clients, so that they share one rate limit."""
 
 
 async def answer(authority: AuthorityRole, question: bytes) -> bytes:
-    """Never raises. The empty question means the same in every version of the protocol."""
+    """Return the encoded response or refusal, and never raise. In every protocol, an empty request asks for the
+    terms."""
     try:
         return encode(await _answer(authority, question))
     except Exception as fault:
@@ -82,9 +83,9 @@ def _get_vote_key_bytes(node: Node) -> int:
 
 async def _welcome(authority: AuthorityRole, request: JoinRequest, signatures: tuple[bytes, ...]) -> Welcome:
     if not authority.knows(node_id(request.bundle)):
-        authority.entitlement(request)  # before the signatures, which cost more and fill a cache of keys
+        authority.entitlement(request)  # before the signatures, which are costlier and fill a key cache
         authority.node.require_room()
-    certificate_pem = _certificate(authority, request, signatures)  # now, so that a bad TLS key spends nothing
+    certificate_pem = _certificate(authority, request, signatures)  # first, so a bad key uses up no invitation
     member = await authority.admit(request)
     return Welcome(
         genesis=encode(authority.node.genesis),
@@ -109,7 +110,7 @@ def _certificate(authority: AuthorityRole, request: JoinRequest | RenewRequest, 
 
 
 def _presence(node: Node, request: PresenceRequest, signatures: tuple[bytes, ...]) -> PresenceAnswer:
-    """Nobody hears a former member, so it may be restored for its results and its money."""
+    """Report whether a node is connected. A former member counts as absent, so that its backup can be restored."""
     member = node_id(request.bundle)
     if member not in node.members.ids:
         return PresenceAnswer(is_present=False)

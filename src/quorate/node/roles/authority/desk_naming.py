@@ -1,4 +1,4 @@
-"""Tells the ledger the certificate and the address that a governor has on its disk."""
+"""Publishes the certificate and address of this governor's admission endpoint ("desk") on the ledger."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ async def keep_named(authority: AuthorityRole) -> None:
 
 
 def _is_news(node: Node, own: Governor) -> bool:
-    """All know the first desk of a lone founder from their invitations."""
+    """Return whether the ledger needs an update. A sole founder's first endpoint is known from its invitations."""
     if node.members.protocol < NameDesk.first_protocol or node.members.governors.get(own.account) in (None, own):
         return False
     return node.part(KnownDesks).present().governors != (own,)

@@ -1,7 +1,7 @@
-"""A governor's role: it keeps invitations, and asks the ledger to register and to remove members.
+"""A governor's role: it stores invitations, and asks the ledger to register and to remove members.
 
-One save spends the use of an invitation and records the transaction that is owed for it. The transaction is posted
-again after each restart, until the ledger's event has come, or its refusal, which gives the use back.
+One save both uses up the invitation and records the pending transaction. The transaction is posted again after each
+restart, until the ledger either confirms it or refuses it. A refusal makes the invitation usable again.
 """
 
 from __future__ import annotations
@@ -46,18 +46,17 @@ from quorate.ports import Store
 
 R = TypeVar("R", bound=msgspec.Struct)
 _End: TypeAlias = asyncio.Future[UserError | None]
-"""How a transaction has ended: with a refusal, or well."""
+"""The outcome of a transaction: the ledger's refusal, or None on success."""
 
 LEDGER_WAIT_S = 25
 EXPIRED_KEPT_MS = 30 * DAY_MS
-"""So long, a newcomer hears that its invitation has expired, and not that it is unknown."""
+"""How long an expired invitation is kept, so that a newcomer gets the error "expired" and not "unknown"."""
 REFUSED_KEPT_MAX = 1024
 
 
 class Office(NamedTuple):
-    """What the authority gets from its machine. `address` is that of its admission endpoint, and `connect` has those of
-    its own processes on the mesh. `check_room` raises PolicyRefused if a mesh of so many members takes no further
-    one."""
+    """The authority's local settings. `address` is its admission endpoint, and `connect` lists the mesh addresses of
+    its processes. `check_room` raises PolicyRefused if a network of the given size cannot accept another member."""
 
     certifier: Authority
     address: str
@@ -104,7 +103,7 @@ class AuthorityRole(Role):
 
     @property
     def decides_alone(self) -> bool:
-        """One of several puts its invitations on the ledger at any threshold, so that the others can end them."""
+        """Whether this node is the only governor. Otherwise invitations go on the ledger, where others can end them."""
         return self.node.members.governors.accounts == (self.node.node_id,)
 
     # Invitations
@@ -160,7 +159,7 @@ class AuthorityRole(Role):
         return self._grants.rows[grant.key]
 
     def _governors_changed(self, before: Governors, turn: Turn) -> None:
-        """An invitation that was void among several governors must not admit again under one."""
+        """On becoming the sole governor, revoke the invitations without a proposal, so that they stay invalid."""
         if self.decides_alone and before.accounts != (self.node.node_id,):
             for grant in list(self._grants.rows.values()):
                 if grant.state(self._now()) == "open" and not self._proposal(grant):
@@ -185,7 +184,7 @@ class AuthorityRole(Role):
     # Admission
 
     def member(self, account: NodeId) -> KnownMember:
-        """The member that may get a certificate. Raises NotAMember, also while its removal waits for the ledger."""
+        """Return the member if it may get a certificate. Raise NotAMember if not, even while a removal is pending."""
         member = self.node.members.get(account)
         if member is None or member.is_user:
             raise NotAMember("this node is not a member of the network", field="node", fix=rules.NEW_KEYS)
@@ -214,7 +213,7 @@ class AuthorityRole(Role):
         return grant
 
     async def admit(self, request: JoinRequest) -> KnownMember:
-        """Returns when the ledger has the newcomer. The caller has checked the signatures of the request."""
+        """Register a newcomer, and wait for the ledger. The caller must have verified the request's signatures."""
         end = await in_turn(self.node.put, partial(self._begin_admission, request))
         await _confirmed(end, "run the same command again later; your place is kept")
         return self.member(node_id(request.bundle))
@@ -231,7 +230,7 @@ class AuthorityRole(Role):
             register = msgspec.structs.replace(register, invitation=grant.key.hex())
         rules.check_seat(register, present)
         taken = len(self.node.members.ids) + len(self._joining.rows)
-        self.office.check_room(taken if grant else 2 * taken)  # puzzles must leave room for those who are invited
+        self.office.check_room(taken if grant else 2 * taken)  # joins by puzzle must leave room for invited machines
         if grant is not None:
             self._grants.put(grant.key, grant.spent(account), turn)
         self._refused.drop(account, turn)
@@ -253,7 +252,7 @@ class AuthorityRole(Role):
     # Removal
 
     async def remove(self, order: RemovalOrder) -> RemovalView:
-        """Returns when the ledger has removed the member. It may be repeated."""
+        """Remove a member, and wait for the ledger. This is idempotent."""
         view, end = await in_turn(self.node.put, partial(self._begin_removal, order))
         await _confirmed(end, "restore the connection to the ledger; the removal is saved, and takes effect then")
         return view
@@ -261,7 +260,7 @@ class AuthorityRole(Role):
     def _begin_removal(self, order: RemovalOrder, turn: Turn) -> tuple[RemovalView, _End | None]:
         member, revoked = member_named(order.node, self.node.members.all()), ""
         if member.account == self.node.node_id or member.role == "sequencer":
-            # While the ledger is away, a saved removal would deny them the certificates that bring it back.
+            # If the ledger is down, a pending removal would deny them the certificates needed to restart it.
             raise rules.irremovable()
         grant = self._grant_of(member.account)
         if grant is not None and grant.state(self._now()) == "open" and not order.keep_invitation:
@@ -277,7 +276,7 @@ class AuthorityRole(Role):
     # The ledger
 
     def _forget_open_admissions(self, turn: Turn) -> None:
-        """A restored store does not know who has joined since, or which invitations were used or revoked."""
+        """Revoke open invitations and drop pending joins, because a restored store may have outdated ones."""
         for grant in list(self._grants.rows.values()):
             if grant.state(self._now()) == "open":
                 self._revoke(grant.key.hex(), turn)
@@ -318,7 +317,7 @@ class AuthorityRole(Role):
             if members.get(NodeId(account)) is not None:
                 self._joining.drop(account, turn)
                 self._end(register, None, turn)
-        # The ledger may accept a late copy of a transaction that it has refused. That use was given back.
+        # The ledger may accept a delayed copy of a registration that it refused, after the invitation was refunded.
         for account in [key for key in self._refused.rows if members.get(NodeId(key)) is not None]:
             self._refused.drop(account, turn)
             if self.decides_alone:  # otherwise the ledger has counted the use
@@ -330,7 +329,8 @@ class AuthorityRole(Role):
 
 
 async def _confirmed(end: _End | None, fix: str) -> None:
-    """Several callers may wait for one end, so none of them cancels it."""
+    """Wait for a transaction's outcome, and raise a refusal or timeout. The future is shared, so it is not
+    cancelled."""
     if end is None:
         return
     await asyncio.wait([end], timeout=LEDGER_WAIT_S)

@@ -1,4 +1,4 @@
-"""The rules of admission: which invitations may be made, and whom they admit. No clock, disk or socket is used here."""
+"""The rules of admission: which invitations may be created, and whom they admit. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -39,18 +39,18 @@ from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
 from quorate.node.admission.requests import ASK_FOR_ONE, check_signed, check_uninvited
 
-if TYPE_CHECKING:  # `localnet up` needs these rules, and no ledger
+if TYPE_CHECKING:  # `localnet up` imports these rules, and must not load the ledger
     from quorate.node.peers.membership import KnownMember
 
 LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "validator"}
-"""On the ledger, `requester` is the user, and its machine is a `node`."""
+"""Maps a join's role to the ledger's. There, `requester` means the user, and the user's machine is a `node`."""
 USUAL_ROLES = ("provider", "requester")
 NEW_KEYS = "join under another QUORATE_HOME, with a new invitation"
 _KEY_BYTES = 6
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """What the authority keeps of an invitation. A use is the id in `used_by`, so one identity never spends two."""
+    """The stored record of an invitation. Uses are tracked by node id in `used_by`, so one node never uses up two."""
 
     secret_digest: bytes
     roles: tuple[str, ...]
@@ -80,7 +80,7 @@ class Grant(msgspec.Struct, frozen=True):
         return "expired" if now_ms >= self.expires_ms else "open"
 
     def terms(self, sponsor: NodeId) -> InvitationTerms:
-        """What the other governors are asked to approve."""
+        """Return the terms that the other governors are asked to approve."""
         words = tuple(LEDGER_ROLES[role] for role in self.roles), self.operator, self.neighbourhood
         return InvitationTerms(sponsor, self.key.hex(), *words, self.machines, Millis(self.expires_ms))
 
@@ -92,8 +92,9 @@ class Grant(msgspec.Struct, frozen=True):
 
 
 def new_grant(order: InvitationOrder, secret: bytes, neighbourhoods: Mapping[str, str], now_ms: int) -> Grant:
-    """`neighbourhoods` has that of each known operator. An order without an operator gets a new one: whoever holds the
-    line can use all of its places, so its machines must count as one party unless the order says `EACH_MACHINE`."""
+    """Validate `order` and build an invitation. `neighbourhoods` maps each known operator to its neighbourhood. The
+    default is one new operator for all its machines, as one holder could use them all; `EACH_MACHINE` overrides
+    this."""
     for field, number, most in (("machines", order.machines, MACHINES_MAX), ("minutes", order.minutes, MINUTES_MAX)):
         if not 1 <= number <= most:
             raise InvalidField(
@@ -130,7 +131,7 @@ def new_grant(order: InvitationOrder, secret: bytes, neighbourhoods: Mapping[str
 
 
 def entitlement(request: JoinRequest, grants: Mapping[bytes, Grant], puzzle_bits: int, now_ms: int) -> Grant | None:
-    """The invitation that admits this newcomer now, or None if its puzzle does. Raises InvitationRefused."""
+    """Return the invitation that admits this newcomer, or None if a solved puzzle does. Raise InvitationRefused."""
     if not request.secret:
         check_uninvited(request.role, puzzle_bits)
         if not proof_of_work.solves(request.network, node_id(request.bundle), request.solution, puzzle_bits):
@@ -170,14 +171,14 @@ def certificate(
     now_ms: Millis,
     draw: Callable[[int], bytes],
 ) -> bytes:
-    """Certifies the TLS key of a request that the node, and its user if it brings one, have signed."""
+    """Verify the signatures of the node and any user on a request, and issue a certificate for its TLS key."""
     user = request.user if isinstance(request, JoinRequest) else None
     check_signed(request, [bundle for bundle in (request.bundle, user) if bundle], signatures)
     return certifier.issue(node_id(request.bundle), request.tls_key, Lifetime(now_ms, CERTIFICATE_MS), draw)
 
 
 def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]) -> Register:
-    """The transaction that admits a newcomer. Operator and neighbourhood never come from the request."""
+    """Build the transaction that admits a newcomer. Operator and neighbourhood never come from the request."""
     check_name(request.name, "name")
     if request.role != "provider" and (request.user is not None) != (request.role == "requester"):
         raise InvalidField(
@@ -200,7 +201,7 @@ def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]
 
 
 def check_seat(register: Register, present: Iterable[KnownMember | Register]) -> None:
-    """The ledger would lend a stake to the second validator of an operator, and then give it no seat."""
+    """Refuse an operator's second validator, because the ledger would lend it a stake but never let it vote."""
     for one in present:
         if one.role == register.role == "validator" and one.operator == register.operator:
             message = f"{one.operator} already has the validator {one.name}"
@@ -209,7 +210,7 @@ def check_seat(register: Register, present: Iterable[KnownMember | Register]) ->
 
 
 def check_repeat(request: JoinRequest, first: KnownMember | Register) -> None:
-    """Keys that have been admitted may ask again for the same, because the answer may have been lost."""
+    """Raise AlreadyJoined unless a repeated join matches the first. Retries are allowed, as a response can be lost."""
     if (request.name, LEDGER_ROLES[request.role]) != (first.name, first.role):
         role = shown_role(first.role)
         option = "" if role == "validator" else f" --role {role}"

@@ -1,1 +1,1 @@
-"""The ledger replica of a sequencer or a validator: its state, its history, and its answers to queries."""
+"""The ledger replica of a sequencer or a validator: its state, its history, and its responses to queries."""

@@ -1,7 +1,7 @@
-"""The store of a replica: blocks, snapshots, and how far it has checked and removed them.
+"""Stores a ledger replica's blocks and snapshots, and how far they have been checked and pruned.
 
-removed │ checked, and kept for some days │ not checked yet │ replayed at a start │
-      base                             checked        newest snapshot         last block
+Blocks up to the height `base` are deleted, and those up to `checked` are verified and kept for some days. Later blocks
+are not verified yet. The blocks after the newest snapshot are replayed at startup.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ PART_BYTES = MIB
 
 
 class Marks(msgspec.Struct, frozen=True):
-    """`base` and `checked` are heights of snapshots, or 0 for the genesis. `failed`: the blocks after `checked` did not
-    lead to the next snapshot. Rows of the archive that expired before `swept_ms` are removed. No new block may be
-    earlier than `floor_ms`, because removed rows would count for it."""
+    """The progress of checking and pruning. `base` and `checked` are heights of snapshots, or 0 for the genesis.
+    `failed` means that the blocks after `checked` did not reproduce the next snapshot. Archive rows that expired before
+    `swept_ms` are deleted. No new block may be dated before `floor_ms`, as deleted rows would apply to it."""
 
     base: int = 0
     checked: int = 0
@@ -48,12 +48,12 @@ def height_key(height: int) -> bytes:
 
 
 def broken(what: str) -> WorldError:
-    """The error that ends a sequencer whose store contradicts itself."""
+    """Return the fatal error for a ledger store that is inconsistent."""
     return WorldError(what, field="ledger history", fix="restore the sequencer's store.db from a copy")
 
 
 class LedgerRecords:
-    """Reads and writes the rows of one ledger. `own` signs its snapshots, if the genesis does not name this node."""
+    """Reads and writes the rows of one ledger. `own` are further keys, not in the genesis, that may sign snapshots."""
 
     def __init__(self, store: Store, genesis: Genesis, *own: KeyBundle) -> None:
         self._own = own
@@ -64,7 +64,7 @@ class LedgerRecords:
         self._first_event = 0, 0
 
     async def mark(self, rows: Sequence[Row] = (), **changes: int) -> None:
-        """Changes the marks at once, and saves them together with `rows`."""
+        """Update the marks in memory immediately, and save them together with `rows`."""
         self.marks = msgspec.structs.replace(self.marks, **changes)
         data = msgspec.msgpack.encode(self.marks)
         await self.store.save([*rows, Row(*MARKS, blob_digest(data) + data)])
@@ -76,7 +76,7 @@ class LedgerRecords:
         return row
 
     def first_event(self) -> int:
-        """The place in the log from which this store has every event that changes a score."""
+        """Return the log index from which this store has every event that changes a score."""
         if not self.marks.base:
             return 0
         if self._first_event[0] != self.marks.base:
@@ -84,11 +84,11 @@ class LedgerRecords:
         return self._first_event[1]
 
     def heights(self, after: int = 0) -> Iterator[int]:
-        """The heights of the snapshots, from the oldest."""
+        """Return the heights of the snapshots, oldest first."""
         return (int.from_bytes(key, "big") for key, _ in self.store.scan(HEAD, after=height_key(after)))
 
     def head(self, height: int) -> SnapshotHead:
-        """Raises PeerError unless this ledger has signed it for this height."""
+        """Return the header of a snapshot. Raise PeerError unless this ledger has signed it for this height."""
         head = read_head(self.store.load(HEAD, height_key(height)) or b"", self._genesis, *self._own)
         if head.height != height:
             raise MalformedBytes(
@@ -99,7 +99,7 @@ class LedgerRecords:
         return head
 
     def content(self, head: SnapshotHead) -> bytes:
-        """Raises PeerError if the snapshot is damaged, or if it belongs to another history."""
+        """Return a snapshot's content. Raise PeerError if it is corrupt or belongs to another history."""
         block = self.store.load(BLOCK, height_key(head.height))
         if block is not None and blob_digest(block) != head.block:
             raise MalformedBytes(
@@ -113,11 +113,11 @@ class LedgerRecords:
         return content
 
     def ledger_of(self, head: SnapshotHead) -> tuple[State, Journal]:
-        """The ledger of one snapshot. Raises PeerError if a start could not use it."""
+        """Load the ledger from a snapshot. Raise PeerError if the snapshot is unusable."""
         return load_snapshot(head, self.content(head), self._genesis, self.archive)
 
     def ledger_at(self, height_max: int) -> tuple[State, Journal]:
-        """The ledger of the newest good snapshot up to this height. The genesis serves only if no block is removed."""
+        """Load the newest valid snapshot up to `height_max`. Fall back to the genesis if no block was pruned."""
         for height in reversed([height for height in self.heights() if self.marks.base <= height <= height_max]):
             try:
                 return self.ledger_of(self.head(height))
@@ -128,14 +128,14 @@ class LedgerRecords:
         return genesis_state(self._genesis, self.archive), Journal(self.archive.tile)
 
     async def add(self, height: int, head: bytes, content: bytes) -> None:
-        """Saves a snapshot completely or not at all."""
+        """Save a snapshot atomically."""
         await self.store.save(snapshot_rows(height, head, content))
 
     def state_in(self, content: bytes) -> State:
         return unpack_snapshot(content, self._genesis, self.archive)[0]
 
     def removal(self, height: int) -> Iterator[Row]:
-        """The rows that remove a snapshot."""
+        """Yield the rows that delete a snapshot."""
         yield Row(HEAD, height_key(height), None)
         for key, _ in self.store.scan(PART, after=height_key(height)):
             if not key.startswith(height_key(height)):

@@ -1,14 +1,14 @@
-"""Keeps a wrong clock out of the ledger. The time of blocks never goes back, so one block that is dated days ahead
-makes every offer and order look expired for days.
+"""Keeps a wrong clock out of the ledger. Block times never decrease, so one block that is dated days ahead makes every
+offer and order look expired for days.
 
-A clock has leapt if it reads later than this replica can account for: at a start, or while it runs. The replica then
-makes no block until the clock is set back, or one of these vouches for it:
+A *leap* is a forward jump of the clock that elapsed time cannot explain, at startup or while running. The replica then
+makes no block until the clock is set back, or one of these confirms the new time:
 
-* the kernel: the machine has been up for that long, or a time server sets its clock;
-* the clocks of most machines of the network, unless all its members are on this one;
-* the operator, with `quorate ledger confirm-clock`.
+- the kernel: the machine has been up for that long, or a time server sets its clock;
+- the clocks of most machines of the network, unless all members are on this machine;
+- the operator, with `quorate ledger confirm-clock`.
 
-Members learn the cause from a `not_now` answer that nobody has asked for. An empty one ends it.
+Members are notified by an unsolicited `not_now` response with the cause, and by an empty one when it is resolved.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ from quorate.ports import KernelTime
 log = logging.getLogger("quorate.node")
 
 LEAP_MS = 2 * CLOCK_SKEW_MS_MAX
-"""Orders are valid for so long, so a ledger that is less ahead still takes them."""
+"""The largest tolerated jump. Orders are valid for this long, so a ledger that is less far ahead still accepts them."""
 MARK_MS = LEAP_MS // 2
-"""How often the time is saved, so that the start of a quiet ledger is no leap."""
+"""How often the time is saved, so that restarting an idle ledger does not look like a leap."""
 TELL_MS = 1_000
 _ROW = ("clock_mark", b"time")
 
 
 class _Mark(msgspec.Struct, frozen=True):
-    """A time that was believed, and what the kernel said then."""
+    """The last trusted time, with the kernel's boot id and uptime at that moment."""
 
     time_ms: int
     boot: bytes
@@ -50,9 +50,9 @@ def silent_kernel() -> KernelTime:
 
 
 class ClockGuard:
-    """`ledger_ms` returns the time of the newest block. `trouble` says why the ledger takes no work, or is empty. A
-    replica whose clock cannot date a block alone does not `hold` any.
-    One that `is_alone` shares its clock with all members."""
+    """Detects clock leaps. `ledger_ms` returns the time of the newest block. `trouble` is why the ledger accepts no
+    work, or "". `holds` is false for a replica that does not date blocks alone, and so never pauses after a leap.
+    `is_alone` means that all members share this machine's clock."""
 
     def __init__(self, node: Node, ledger_ms: Callable[[], int], kernel: Callable[[], KernelTime]) -> None:
         self._node = node
@@ -60,7 +60,7 @@ class ClockGuard:
         self._ledger_ms = ledger_ms
         self._kernel = kernel
         row = node.ports.store.load(*_ROW)
-        # Without a mark the ledger is new, or of a release that kept none. Nothing says then how long it was off.
+        # A new ledger, or one from an earlier release, has no mark. Its downtime is unknown, so trust the clock.
         self._mark = unpack(row, _Mark) if row else _Mark(0, b"", 0)
         self._believed_ms = self._mark.time_ms or self._clock.now_ms()
         self._believed_at_ms = self._clock.monotonic_ms()
@@ -71,7 +71,7 @@ class ClockGuard:
         self.trouble = ""
 
     def poll(self, turn: Turn) -> Millis | None:
-        """The time for a block, or None after a leap. Call it in every turn."""
+        """Return the time for a new block, or None after a leap. Call this in every turn."""
         now_ms = self._clock.now_ms()
         passed_ms = self._clock.monotonic_ms() - self._believed_at_ms
         leap_ms = now_ms - max(self._believed_ms + passed_ms, self._ledger_ms())
@@ -90,14 +90,14 @@ class ClockGuard:
         if is_news:
             log.warning("the ledger %s", f"accepts no work: {trouble}" if trouble else "has resumed")
             self._notify_all(turn)
-        elif trouble:  # or a peer that gets an answer would take the ledger for ready
+        elif trouble:  # otherwise a peer that gets a response would assume that the ledger is ready
             self._notify({message.to for message in (*turn.now, *turn.later)} & self._node.members.ids, turn)
         if is_news or not self._next_look.is_set:
             self._next_look.set(Millis(self._node.now() + (TELL_MS if trouble else MARK_MS)))
         return None if self.leap_ms else now_ms
 
     def confirm(self, turn: Turn) -> None:
-        """Takes the operator's word for the present time."""
+        """Trust the current time, because the operator has confirmed it."""
         self._believe(self._clock.now_ms(), turn)
 
     def _believe(self, now_ms: int, turn: Turn) -> None:
@@ -123,7 +123,7 @@ class ClockGuard:
         return agreeing > 0 and 2 * (agreeing + 1) > len(others) + 1
 
     def _remind(self, _: bytes, turn: Turn) -> None:
-        """The end of this turn looks again."""
+        """Repeat the notification. The end of this turn also checks the clock again."""
         if self.trouble:
             self._notify_all(turn)
 
@@ -131,7 +131,7 @@ class ClockGuard:
         self._notify(self._node.peers(), turn)
 
     def _notify(self, peers: Iterable[NodeId], turn: Turn) -> None:
-        """Sends the cause ahead of all else that these peers get in this turn."""
+        """Send `trouble` to these peers, before all other messages of this turn."""
         nothing = Digest(bytes(DIGEST_BYTES))
         for peer in sorted(peers):
             notice = Outgoing(peer, Answer(self._node.network, nothing, NOT_NOW, self.trouble, peer))

@@ -1,6 +1,6 @@
-"""A replica's answers about disputes and scores, and its notice to a node whose job was refuted.
+"""Responds to queries about disputes and scores, and notifies a node whose job was refuted.
 
-The log has only the digests of events. So this keeps each event that changes a score, as long as its block is kept.
+The log has only the digests of events. So each event that changes a score is stored for as long as its block.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from quorate.node.roles.ledger.block_store import SCORE_EVENT, LedgerRecords, he
 
 KEY_BYTES = 8
 CASES_PER_S = 2
-"""An answer about a case reads all offers. A node that gets none asks again."""
+"""The rate limit per member, because a query about a dispute reads all offers. A throttled node retries."""
 
 
 class DisputeQueries:
-    """`state` and `prove` are as for the `LedgerQueries`. A row has the height of its block, and then the event."""
+    """A replica's dispute and score queries. `state` and `prove` are as in `LedgerQueries`."""
 
     def __init__(
         self, node: Node, records: LedgerRecords, state: Callable[[], State], prove: Callable[[bytes, int], Proven]
@@ -48,7 +48,7 @@ class DisputeQueries:
             node.read(kind, reader)
 
     def keep(self, logged: Logged, height: int, turn: Turn) -> None:
-        """Call this for each new event."""
+        """Store a new event if it changes a score. Its row is the height of its block, followed by the event."""
         if type_tag_in(logged.event) in SCORING:
             key, row = height_key(logged.place), height_key(height) + logged.event
             turn.save(SCORE_EVENT, key, row)
@@ -62,7 +62,7 @@ class DisputeQueries:
             turn.send(message.sender, news, after_save=True)
 
     def _greeted(self, message: Message, turn: Turn) -> None:
-        """The node may have been away when its job was refuted."""
+        """Resend the refutations of a node's jobs when it connects, because it may have been offline."""
         cases = self._state().cases
         kept = (
             (case.refuted for case in cases.values() if case.refuted and case.node == message.sender) if cases else ()

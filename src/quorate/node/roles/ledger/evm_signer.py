@@ -1,4 +1,4 @@
-"""A replica's signer for EVM contracts. `ledger/evm.py` says what it may sign."""
+"""Signs a ledger replica's statements for EVM contracts. `ledger/evm.py` defines what may be signed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from quorate.node.peers.rate_limits import RateLimits
 from quorate.receipt.evm import evm_digest
 
 SIGNATURES_PER_S = 4
-"""For each member. A node that gets no answer asks again."""
+"""The rate limit per member. A throttled node retries."""
 
 
 class EvmSigner:
@@ -41,7 +41,7 @@ class EvmSigner:
         else:
             signature = self._key.sign(evm_digest(self._node.network, ask.job, found))
             given = EvmSignatureGiven(ask.nonce, "", found, signature)
-        turn.send(message.sender, given, after_save=True)  # a block that is not saved may never have been
+        turn.send(message.sender, given, after_save=True)  # an unsaved block could still be lost
 
     def _finding(self, ask: AskEvmSignature) -> EvmStatement | Unsigned | None:
         if ask.exhibit is None:

@@ -1,8 +1,8 @@
-"""Checks that the stored blocks lead from each snapshot to the next one, and to the rows and tiles of the archive.
+"""Verifies that replaying the stored blocks reproduces each snapshot, and the rows and Merkle tiles of the archive.
 
-The check runs beside the loop, one block at a time. It saves its progress at each snapshot. If it fails, the sequencer
-ends, because its state may be wrong and it could pay somebody twice. Each later start repeats the failed check before
-the sequencer answers anybody.
+The check runs in the background, one block at a time, and saves its progress at each snapshot. If it fails, the
+sequencer exits, because its state may be wrong and it could pay somebody twice. Each later start repeats the failed
+check before the sequencer responds to anybody.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.node.roles.ledger.proof_checks import Postponer, Verdicts
 def replay_stored(
     state: State, journal: Journal, row: bytes, archive: Archive, judge: Judge = verify_at_once
 ) -> Replayed:
-    """Replays a block of the sequencer's own store. Raises WorldError if it does not fit."""
+    """Replay a block from the sequencer's own store. Raise WorldError if it is invalid for this state."""
     try:
         return replay_block(state, journal, row, archive=archive, judge=judge)
     except (PeerError, InvalidField) as fault:
@@ -33,7 +33,7 @@ def replay_stored(
 
 
 class HistoryCheck:
-    """Moves the mark `checked` from snapshot to snapshot."""
+    """Verifies the history, and advances `Marks.checked` from snapshot to snapshot."""
 
     def __init__(self, records: LedgerRecords, pace: HistorySettings) -> None:
         self._records = records
@@ -41,8 +41,8 @@ class HistoryCheck:
         self._reached: tuple[State, Journal] | None = None
 
     async def step(self, until_ms: int) -> bool:
-        """Checks up to the next snapshot, unless that is later than `until_ms`. Returns whether it did something.
-        Raises WorldError if the history does not lead there."""
+        """Check up to the next snapshot, unless that is dated after `until_ms`. Return whether there was work to do.
+        Raise WorldError if the blocks do not reproduce the snapshot."""
         records = self._records
         height = next(records.heights(after=records.marks.checked), None)
         if height is None:
@@ -53,7 +53,7 @@ class HistoryCheck:
                 return False
             records.content(head)
         except PeerError as fault:
-            # The check goes on to the next snapshot, so no block is left out.
+            # Delete the bad snapshot. The check continues to the next one, so no block is skipped.
             log_refused(height, fault)
             await records.store.save([*records.removal(height)])
             return True
@@ -69,7 +69,7 @@ class HistoryCheck:
             with contextlib.suppress(DiskFull):
                 await records.mark(failed=True)
             raise
-        # Of the checked snapshots, only the last one of each period stays.
+        # Keep only the last checked snapshot of each period.
         is_spare = before.height > records.marks.base and before.time_ms // period_ms == head.time_ms // period_ms
         await records.mark([*records.removal(before.height)] if is_spare else [], checked=head.height, failed=False)
 
@@ -83,8 +83,8 @@ class HistoryCheck:
         return state
 
     async def _replay(self, state: State, journal: Journal, row: bytes) -> State:
-        """Replays a block, and verifies its proofs anew in a thread. An attempt fails at the first proof without a
-        verdict, before it has changed the journal."""
+        """Replay a block, verifying its proofs again in a thread. Each attempt stops at the first unverified proof,
+        before it has changed the journal, and is retried once that proof is verified."""
         verdicts = Verdicts()
         while True:
             postponer = Postponer(verdicts.known)

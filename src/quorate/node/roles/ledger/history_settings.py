@@ -10,32 +10,32 @@ from typing import NamedTuple
 from quorate.model.units import DAY_MS, HOUR_MS
 
 REST_S_MAX = 5
-"""A portion may seem long only because the process stood still."""
+"""The longest pause. A batch of work may seem long only because the process was suspended."""
 
 
 class HistorySettings(NamedTuple):
-    """Only tests and benchmarks change anything but `keep_ms`."""
+    """The settings for snapshots, checks and pruning. Only tests and benchmarks change anything but `keep_ms`."""
 
     snapshot_work: int = 1_500
-    """A snapshot follows after this much work for a replay (`replica.replay_work`)."""
+    """A snapshot is taken when replaying the blocks since the last one would cost this much (`replica.replay_work`)."""
     period_ms: int = DAY_MS
     """Each period with blocks ends with a snapshot. The blocks of a period are removed together."""
     keep_ms: int = 28 * DAY_MS
-    """Whoever doubts a balance needs time to ask for the blocks."""
+    """How long blocks are kept, so that anybody who doubts a balance has time to request them."""
     check_after_ms: int = HOUR_MS
     """New blocks are checked at this age, so that a burst of jobs does not share the processor with its own check."""
     look_ms: int = 10_000
-    """How long the sequencer waits before it looks for something to check or remove, also after its start."""
+    """The interval at which the sequencer looks for history to check or prune, and the delay after its start."""
     rest: int = 3
-    """After each portion of this work, the sequencer leaves so many times as long to everything else."""
+    """After each batch of background work, the sequencer pauses for this multiple of the batch's duration."""
 
     def keeping(self, days: int) -> HistorySettings:
-        """The same pace, but everything is kept for at least so many days."""
+        """Return these settings with `keep_ms` raised to at least `days`."""
         return self._replace(keep_ms=max(self.keep_ms, days * DAY_MS))
 
     @asynccontextmanager
     async def portion(self) -> AsyncIterator[None]:
-        """Rests after the work inside."""
+        """Time the enclosed work, and then sleep `rest` times as long."""
         loop = asyncio.get_running_loop()
         began = loop.time()
         yield

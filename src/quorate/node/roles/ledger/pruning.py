@@ -1,11 +1,11 @@
-"""Removes old history in small portions: blocks behind a checked snapshot, and rows of the archive that have expired.
+"""Deletes old history in small batches: the blocks before a checked snapshot, and expired rows of the archive.
 
-No answer of the ledger changes, and what stays can be replayed from the oldest snapshot:
+No response of the ledger changes, and the remaining blocks can be replayed from the oldest snapshot:
 
-* A row goes only if it counts for no block that is kept.
-* It must not count for a future block either, even if the clock is set back: a job without its mark could be paid
-  again. So the save that removes a row also moves `floor_ms` beyond its end.
-* The tiles of the log stay for ever. They prove every old event under every new checkpoint.
+- A row is deleted only if it had expired before every block that is kept.
+- It must also be expired for every future block, even if the clock is set back, or a job could be paid twice. So the
+  save that deletes a row also raises `floor_ms`, the earliest allowed block time, to the row's expiry.
+- The log's Merkle tiles are never deleted. They prove every old event under every new checkpoint.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ PORTION_BYTES = 2 * MIB
 
 
 class Pruner:
-    """`height` returns the height of the newest block, saved or not."""
+    """Prunes the history of one replica. `height` returns the height of the newest block, saved or not."""
 
     def __init__(self, records: LedgerRecords, pace: HistorySettings, height: Callable[[], int]) -> None:
         self._records = records
@@ -37,7 +37,7 @@ class Pruner:
         self._done_for: tuple[int, int] | None = None
 
     async def prune(self, now_ms: int) -> None:
-        """Removes what belongs to periods that are old enough."""
+        """Delete the history of the periods that ended more than `keep_ms` ago."""
         before_ms = self._period_start(now_ms - self._pace.keep_ms)
         task = before_ms, self._records.marks.checked
         if task != self._done_for:
@@ -56,7 +56,7 @@ class Pruner:
                 head = records.head(height)
                 if head.time_ms >= before_ms:
                     return
-                records.ledger_of(head)  # the check only compared its bytes, and soon nothing else has this state
+                records.ledger_of(head)  # test that it loads, as the older history is about to be deleted
             except PeerError as fault:
                 log_refused(height, fault)
                 continue
@@ -78,12 +78,12 @@ class Pruner:
         return rows
 
     def _oldest_score_events(self) -> list[Row]:
-        """Each row begins with the height of its block."""
+        """Return deletions for the score events of pruned blocks. Each row begins with the height of its block."""
         rows, kept = self._records.store.scan(SCORE_EVENT, limit=PORTION_ROWS), height_key(self._records.marks.base + 1)
         return [Row(SCORE_EVENT, key, None) for key, row in rows if row < kept]
 
     async def _remove_rows(self, before_ms: int) -> bool:
-        """Reads all rows, once in a period. An index by time would cost each job more. Returns whether it finished."""
+        """Delete expired archive rows, and return whether that finished. A scan per period is cheaper than an index."""
         records = self._records
         if not records.marks.base:
             return True
@@ -96,7 +96,7 @@ class Pruner:
             after = b""
             while rows := [*records.store.scan(kind, after=after, limit=PORTION_ROWS)]:
                 if oldest is None and self._height() > records.marks.base:
-                    return False  # a new block has come, and its time decides which rows may go
+                    return False  # a new block was made, and its time limits which rows may be deleted
                 async with self._pace.portion():
                     await self._remove_expired(kind, rows, before_ms)
                 after = rows[-1][0]

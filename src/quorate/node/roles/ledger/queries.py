@@ -1,8 +1,8 @@
-"""A replica's answers about members, accounts, and keys for tickets (docs/adr/networks.md).
+"""Responds to queries about a ledger replica's state, and pushes membership changes to peers (docs/adr/networks.md).
 
-It tells each peer of changes until the peer says that it has saved them all. It forgets this when the peer goes away or
-greets again, because the peer may come back from a backup. So no message is sent while nothing changes.
-A change that is on its way is repeated only once a second, and not with each later change or acknowledgement.
+Changes are sent to each peer until it acknowledges them all; after that, nothing is sent while nothing changes. The
+acknowledgement is forgotten when the peer disconnects or sends a new Hello, as it may be restored from a backup. An
+unacknowledged change is resent only once a second, and not with each later change or acknowledgement.
 """
 
 from __future__ import annotations
@@ -36,12 +36,13 @@ from quorate.node.role import MessageHandler
 
 TELL_AGAIN_MS = 1_000
 FAREWELL_MS = 3_000
-"""So long the ledger's node still talks to a removed member, which would otherwise never learn why it is alone."""
+"""How long the ledger keeps talking to a removed member, which would otherwise never learn of its removal."""
 
 
 class LedgerQueries:
-    """`state` returns the ledger's state, which is saved with the present turn at the latest. `prove` returns the proof
-    of an event at a place of the log, or None if it has none yet. `root` returns the root of the log at a size."""
+    """A replica's query handlers. `state` returns the ledger's state, which is saved by the end of the current turn.
+    `prove` returns the proof of an event at a log index, or None if there is none yet. `root` returns the log's
+    root."""
 
     def __init__(
         self,
@@ -56,7 +57,7 @@ class LedgerQueries:
         self._root = root
         self._known: dict[NodeId, int] = {}
         self._sent: dict[NodeId, int] = {}
-        """The last change that each peer of `_known` will have if no message is lost."""
+        """The number of the last change that was sent to each peer in `_known`."""
         self._parting: dict[NodeId, int] = {}
         self._again = node.alarm("herald", self._repeat)
         self._again.set(node.now())
@@ -77,7 +78,7 @@ class LedgerQueries:
         }
 
     def on_turn_end(self, turn: Turn) -> None:
-        """Call this after the blocks of a turn."""
+        """Apply and announce new membership changes. Call this after the blocks of a turn are made."""
         members, changes = self._node.members, self._state().changes
         fresh = range(members.known + 1, len(changes) + 1)
         for number in fresh:
@@ -88,7 +89,7 @@ class LedgerQueries:
                 members.keep_hearing(frozenset(self._parting))
         if fresh:
             self._notify_all(turn)
-            if not self._again.is_set:  # or a stream of changes would put off the repetition for ever
+            if not self._again.is_set:  # otherwise constant changes would postpone the resend forever
                 self._again.set(Millis(self._node.now() + TELL_AGAIN_MS))
 
     def _repeat(self, key: bytes, turn: Turn) -> None:
@@ -109,7 +110,7 @@ class LedgerQueries:
             self._notify(peer, prove, turn)
 
     def _notify(self, peer: NodeId, prove: Callable[[bytes, int], Proven | None], turn: Turn) -> None:
-        """A peer that has not said what it knows gets the latest change. Its answer shows what else it lacks."""
+        """Send a peer the changes it lacks. If that is unknown, send the latest, to prompt an acknowledgement."""
         changes = self._state().changes
         known = self._known.get(peer, max(0, len(changes) - 1))
         sent = max(known, self._sent.get(peer, 0)) if peer in self._known else known
@@ -140,7 +141,7 @@ class LedgerQueries:
 
     def _asked_root(self, message: Message, turn: Turn) -> None:
         ask, state = decode(message.body, AskLogRoot), self._state()
-        if state.council.era >= ask.era:  # one that lags would deny a true checkpoint
+        if state.council.era >= ask.era:  # a lagging replica would deny a valid checkpoint
             root = self._root(ask.size) if ask.size <= state.events else None
             turn.send(message.sender, LogRootNews(ask.nonce, root), after_save=True)
 
@@ -161,7 +162,7 @@ class LedgerQueries:
     def _asked_channel(self, message: Message, turn: Turn) -> None:
         ask = decode(message.body, AskChannel)
         if self._state().height < ask.height:
-            return  # its "no such channel" would be taken for the end
+            return  # a lagging "no such channel" would be mistaken for a closed channel
         found = self._state().channels.get(ask.channel)
         if found and ask.proof and (proven := self._prove(encode(found.opened), found.place)):
             turn.send(message.sender, proven, after_save=True)
