@@ -33,16 +33,16 @@ async def answer(authority: AuthorityRole, question: bytes) -> bytes:
     """Return the encoded response or refusal, and never raise. In every protocol, an empty request asks for the
     terms."""
     try:
-        return encode(await _answer(authority, question))
-    except Exception as fault:
-        authority.node.fault_log.note(STRANGER, fault)
-        return encode(refusal_of(fault))
+        return encode(await _dispatch(authority, question))
+    except Exception as error:
+        authority.node.fault_log.note(STRANGER, error)
+        return encode(refusal_of(error))
 
 
-async def _answer(authority: AuthorityRole, question: bytes) -> Value:
+async def _dispatch(authority: AuthorityRole, data: bytes) -> Value:
     node = authority.node
     now_ms = node.ports.clock.now_ms()
-    if not question:
+    if not data:
         genesis = node.genesis
         return DeskTerms(
             version=node.members.protocol,
@@ -52,15 +52,15 @@ async def _answer(authority: AuthorityRole, question: bytes) -> Value:
             hubs=genesis.hubs,
             vote_key_bytes=_get_vote_key_bytes(node),
         )
-    request, signatures = read_request(question)
+    request, signatures = read_request(data)
     if request.network != node.network:
         fix = "correct desk in config.json, or join this network with an invitation"
         raise WrongNetwork("this admission endpoint serves another network", field="network", fix=fix)
     check_clock(request.now_ms, now_ms, CLOCK_SKEW_MS_MAX)
     if isinstance(request, JoinRequest):
-        return await _welcome(authority, request, signatures)
+        return await _handle_join(authority, request, signatures)
     if isinstance(request, PresenceRequest):
-        return _presence(node, request, signatures)
+        return _handle_presence(node, request, signatures)
     authority.member(node_id(request.bundle))
     if isinstance(request, DesksRequest):
         check_signed(request, [request.bundle], signatures)
@@ -71,7 +71,7 @@ async def _answer(authority: AuthorityRole, question: bytes) -> Value:
             field="desk",
             fix="run quorate node reconnect",
         )
-    return Renewed(certificate_pem=_certificate(authority, request, signatures))
+    return Renewed(certificate_pem=_issue_certificate(authority, request, signatures))
 
 
 def _get_vote_key_bytes(node: Node) -> int:
@@ -81,11 +81,11 @@ def _get_vote_key_bytes(node: Node) -> int:
     return HANDED_OVER_VOTE_KEY_BYTES if node.validator_history.has_validators else 0
 
 
-async def _welcome(authority: AuthorityRole, request: JoinRequest, signatures: tuple[bytes, ...]) -> Welcome:
+async def _handle_join(authority: AuthorityRole, request: JoinRequest, signatures: tuple[bytes, ...]) -> Welcome:
     if not authority.knows(node_id(request.bundle)):
         authority.entitlement(request)  # before the signatures, which are costlier and fill a key cache
         authority.node.require_room()
-    certificate_pem = _certificate(authority, request, signatures)  # first, so a bad key uses up no invitation
+    certificate_pem = _issue_certificate(authority, request, signatures)  # first, so a bad key uses up no invitation
     member = await authority.admit(request)
     return Welcome(
         genesis=encode(authority.node.genesis),
@@ -104,12 +104,14 @@ def _desks(authority: AuthorityRole) -> Desks:
     return authority.node.part(KnownDesks).told_by(desk_of(authority))
 
 
-def _certificate(authority: AuthorityRole, request: JoinRequest | RenewRequest, signatures: tuple[bytes, ...]) -> bytes:
+def _issue_certificate(
+    authority: AuthorityRole, request: JoinRequest | RenewRequest, signatures: tuple[bytes, ...]
+) -> bytes:
     ports = authority.node.ports
     return rules.certificate(authority.office.certifier, request, signatures, ports.clock.now_ms(), ports.entropy.draw)
 
 
-def _presence(node: Node, request: PresenceRequest, signatures: tuple[bytes, ...]) -> PresenceAnswer:
+def _handle_presence(node: Node, request: PresenceRequest, signatures: tuple[bytes, ...]) -> PresenceAnswer:
     """Report whether a node is connected. A former member counts as absent, so that its backup can be restored."""
     member = node_id(request.bundle)
     if member not in node.members.ids:

@@ -28,19 +28,20 @@ def desk_of(authority: AuthorityRole) -> Governor:
 async def keep_named(authority: AuthorityRole) -> None:
     node, own = authority.node, desk_of(authority)
     while not node.members.is_removed:
-        if _is_news(node, own):
+        if _needs_publishing(node, own):
             expires_ms, nonce = Millis(node.ports.clock.now_ms() + VALID_MS), node.ports.entropy.draw(DIGEST_BYTES)
             naming = NameDesk(node.network, own.authority_pem, own.address, expires_ms, nonce)
-            answer = await node.part(LedgerClient).submit(naming, node.node_id + value_digest(naming))
-            if answer is not None and answer.status != Status.OK:
+            response = await node.part(LedgerClient).submit(naming, node.node_id + value_digest(naming))
+            if response is not None and response.status != Status.OK:
                 log.warning(
-                    "the ledger rejected this admission endpoint: %s", describe_refusal(answer.status, answer.detail)[0]
+                    "the ledger rejected this admission endpoint: %s",
+                    describe_refusal(response.status, response.detail)[0],
                 )
-            await asyncio.sleep(AGAIN_S if answer else 0)
+            await asyncio.sleep(AGAIN_S if response else 0)
         await asyncio.sleep(LOOK_S)
 
 
-def _is_news(node: Node, own: Governor) -> bool:
+def _needs_publishing(node: Node, own: Governor) -> bool:
     """Return whether the ledger needs an update. A sole founder's first endpoint is known from its invitations."""
     if node.members.protocol < NameDesk.first_protocol or node.members.governors.get(own.account) in (None, own):
         return False

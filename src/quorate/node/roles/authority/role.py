@@ -45,7 +45,7 @@ from quorate.node.roles.authority.rules import Grant
 from quorate.ports import Store
 
 R = TypeVar("R", bound=msgspec.Struct)
-_End: TypeAlias = asyncio.Future[UserError | None]
+_Outcome: TypeAlias = asyncio.Future[UserError | None]
 """The outcome of a transaction: the ledger's refusal, or None on success."""
 
 LEDGER_WAIT_S = 25
@@ -68,7 +68,7 @@ class _Refused(msgspec.Struct, frozen=True):
     time_ms: int
 
 
-class _Saved(Generic[R]):
+class _SavedTable(Generic[R]):
     """A small table that is both in memory and in the store."""
 
     def __init__(self, store: Store, kind: str, form: type[R]) -> None:
@@ -94,11 +94,11 @@ class AuthorityRole(Role):
         self._governance.remove_alone = self.remove
         self.office = office
         self._now = node.ports.clock.now_ms
-        self._grants = _Saved(node.ports.store, "invitation", Grant)
-        self._joining = _Saved(node.ports.store, "owed_register", Register)
-        self._removing = _Saved(node.ports.store, "owed_remove", Remove)
-        self._refused = _Saved(node.ports.store, "refused_newcomer", _Refused)
-        self._ends: dict[Value, _End] = {}
+        self._grants = _SavedTable(node.ports.store, "invitation", Grant)
+        self._joining = _SavedTable(node.ports.store, "owed_register", Register)
+        self._removing = _SavedTable(node.ports.store, "owed_remove", Remove)
+        self._refused = _SavedTable(node.ports.store, "refused_newcomer", _Refused)
+        self._outcomes: dict[Value, _Outcome] = {}
         node.members.on_governors.append(self._governors_changed)
 
     @property
@@ -214,16 +214,16 @@ class AuthorityRole(Role):
 
     async def admit(self, request: JoinRequest) -> KnownMember:
         """Register a newcomer, and wait for the ledger. The caller must have verified the request's signatures."""
-        end = await in_turn(self.node.put, partial(self._begin_admission, request))
-        await _confirmed(end, "run the same command again later; your place is kept")
+        outcome = await in_turn(self.node.put, partial(self._begin_admission, request))
+        await _await_outcome(outcome, "run the same command again later; your place is kept")
         return self.member(node_id(request.bundle))
 
-    def _begin_admission(self, request: JoinRequest, turn: Turn) -> _End | None:
+    def _begin_admission(self, request: JoinRequest, turn: Turn) -> _Outcome | None:
         account = node_id(request.bundle)
         if self.knows(account):
-            owed = self._joining.rows.get(account)
-            rules.check_repeat(request, owed or self.member(account))
-            return self._ends[owed] if owed else None
+            pending = self._joining.rows.get(account)
+            rules.check_repeat(request, pending or self.member(account))
+            return self._outcomes[pending] if pending else None
         grant, present = self.entitlement(request), self._present()
         register = rules.registration(request, grant, (one.name for one in present))
         if grant is not None and self._proposal(grant):
@@ -240,7 +240,7 @@ class AuthorityRole(Role):
     def _present(self) -> list[KnownMember | Register]:
         return [*(one for one in self.node.members.all() if not one.removed_ms), *self._joining.rows.values()]
 
-    def _give_back(self, account: NodeId, turn: Turn) -> None:
+    def _refund_invitation(self, account: NodeId, turn: Turn) -> None:
         self._joining.drop(account, turn)
         if (grant := self._grant_of(account)) is not None:
             self._grants.put(grant.key, grant.given_back(account), turn)
@@ -253,11 +253,13 @@ class AuthorityRole(Role):
 
     async def remove(self, order: RemovalOrder) -> RemovalView:
         """Remove a member, and wait for the ledger. This is idempotent."""
-        view, end = await in_turn(self.node.put, partial(self._begin_removal, order))
-        await _confirmed(end, "restore the connection to the ledger; the removal is saved, and takes effect then")
+        view, outcome = await in_turn(self.node.put, partial(self._begin_removal, order))
+        await _await_outcome(
+            outcome, "restore the connection to the ledger; the removal is saved, and takes effect then"
+        )
         return view
 
-    def _begin_removal(self, order: RemovalOrder, turn: Turn) -> tuple[RemovalView, _End | None]:
+    def _begin_removal(self, order: RemovalOrder, turn: Turn) -> tuple[RemovalView, _Outcome | None]:
         member, revoked = member_named(order.node, self.node.members.all()), ""
         if member.account == self.node.node_id or member.role == "sequencer":
             # If the ledger is down, a pending removal would deny them the certificates needed to restart it.
@@ -266,9 +268,9 @@ class AuthorityRole(Role):
         if grant is not None and grant.state(self._now()) == "open" and not order.keep_invitation:
             revoked = self._revoke(grant.key.hex(), turn).key.hex()
         view = RemovalView(member.account.hex(), member.name, revoked)
-        return view, None if member.removed_ms else self._owe_removal(member.account, turn)
+        return view, None if member.removed_ms else self._post_removal(member.account, turn)
 
-    def _owe_removal(self, account: NodeId, turn: Turn) -> _End:
+    def _post_removal(self, account: NodeId, turn: Turn) -> _Outcome:
         remove = Remove(network=self.node.network, account=account)
         self._removing.put(account, remove, turn)
         return self._post(account, remove, turn)
@@ -287,26 +289,26 @@ class AuthorityRole(Role):
     def restore(self, turn: Turn) -> None:
         if self.node.drain.is_recovering:
             self._forget_open_admissions(turn)
-        for owed in (self._joining.rows, self._removing.rows):
-            for account, transaction in owed.items():
+        for pending in (self._joining.rows, self._removing.rows):
+            for account, transaction in pending.items():
                 self._post(account, transaction, turn)
         self.on_members_changed(turn)
 
-    def _post(self, account: bytes, transaction: Value, turn: Turn) -> _End:
-        if transaction not in self._ends:
-            turn.put(self._ends, transaction, asyncio.get_running_loop().create_future())
+    def _post(self, account: bytes, transaction: Value, turn: Turn) -> _Outcome:
+        if transaction not in self._outcomes:
+            turn.put(self._outcomes, transaction, asyncio.get_running_loop().create_future())
             self.node.transactions.post(self, account, Post(transaction), turn)
-        return self._ends[transaction]
+        return self._outcomes[transaction]
 
     def _end(self, transaction: Value, refusal: UserError | None, turn: Turn) -> None:
-        if (end := turn.drop(self._ends, transaction)) is not None:
-            turn.after.append(partial(end.set_result, refusal))
+        if (outcome := turn.drop(self._outcomes, transaction)) is not None:
+            turn.after.append(partial(outcome.set_result, refusal))
 
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
-        if answer.status == Status.OK or transaction not in self._ends:
+        if answer.status == Status.OK or transaction not in self._outcomes:
             return
         if isinstance(transaction, Register):
-            self._give_back(NodeId(key), turn)
+            self._refund_invitation(NodeId(key), turn)
         else:
             self._removing.drop(key, turn)
         self._end(transaction, rules.ledger_refusal(answer), turn)
@@ -321,25 +323,25 @@ class AuthorityRole(Role):
         for account in [key for key in self._refused.rows if members.get(NodeId(key)) is not None]:
             self._refused.drop(account, turn)
             if self.decides_alone:  # otherwise the ledger has counted the use
-                self._owe_removal(NodeId(account), turn)
+                self._post_removal(NodeId(account), turn)
         for account, remove in list(self._removing.rows.items()):
             if (member := members.get(NodeId(account))) is not None and member.removed_ms:
                 self._removing.drop(account, turn)
                 self._end(remove, None, turn)
 
 
-async def _confirmed(end: _End | None, fix: str) -> None:
+async def _await_outcome(outcome: _Outcome | None, fix: str) -> None:
     """Wait for a transaction's outcome, and raise a refusal or timeout. The future is shared, so it is not
     cancelled."""
-    if end is None:
+    if outcome is None:
         return
-    await asyncio.wait([end], timeout=LEDGER_WAIT_S)
-    if not end.done():
+    await asyncio.wait([outcome], timeout=LEDGER_WAIT_S)
+    if not outcome.done():
         raise NoNetwork(
             "timed out waiting for the ledger to respond to the governor's node",
             field="ledger",
             limit=f"{LEDGER_WAIT_S} s",
             fix=fix,
         )
-    if (refusal := end.result()) is not None:
+    if (refusal := outcome.result()) is not None:
         raise refusal

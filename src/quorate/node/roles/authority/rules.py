@@ -95,12 +95,12 @@ def new_grant(order: InvitationOrder, secret: bytes, neighbourhoods: Mapping[str
     """Validate `order` and build an invitation. `neighbourhoods` maps each known operator to its neighbourhood. The
     default is one new operator for all its machines, as one holder could use them all; `EACH_MACHINE` overrides
     this."""
-    for field, number, most in (("machines", order.machines, MACHINES_MAX), ("minutes", order.minutes, MINUTES_MAX)):
-        if not 1 <= number <= most:
+    for field, number, maximum in (("machines", order.machines, MACHINES_MAX), ("minutes", order.minutes, MINUTES_MAX)):
+        if not 1 <= number <= maximum:
             raise InvalidField(
                 f"{number} is out of range for {field}",
                 field=field,
-                limit=f"1 to {most}",
+                limit=f"1 to {maximum}",
                 fix="choose a number in this range",
             )
     if order.role and order.role not in LEDGER_ROLES:

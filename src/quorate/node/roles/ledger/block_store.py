@@ -121,8 +121,8 @@ class LedgerRecords:
         for height in reversed([height for height in self.heights() if self.marks.base <= height <= height_max]):
             try:
                 return self.ledger_of(self.head(height))
-            except PeerError as fault:
-                log_refused(height, fault)
+            except PeerError as error:
+                log_refused(height, error)
         if self.marks.base:
             raise broken(f"no valid snapshot is left, and the blocks up to {self.marks.base} have been deleted")
         return genesis_state(self._genesis, self.archive), Journal(self.archive.tile)
@@ -149,8 +149,8 @@ def snapshot_rows(height: int, head: bytes, content: bytes) -> list[Row]:
     return [Row(HEAD, height_key(height), head), *parts]
 
 
-def log_refused(height: int, fault: PeerError) -> None:
-    log.error("the snapshot after block %d was rejected: %s", height, fault)
+def log_refused(height: int, error: PeerError) -> None:
+    log.error("the snapshot after block %d was rejected: %s", height, error)
 
 
 def _part_key(height: int, start: int) -> bytes:

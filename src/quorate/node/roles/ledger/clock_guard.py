@@ -63,8 +63,8 @@ class ClockGuard:
         # A new ledger, or one from an earlier release, has no mark. Its downtime is unknown, so trust the clock.
         self._mark = unpack(row, _Mark) if row else _Mark(0, b"", 0)
         self._believed_ms = self._mark.time_ms or self._clock.now_ms()
-        self._believed_at_ms = self._clock.monotonic_ms()
-        self._next_look = node.alarm("clock", self._remind)
+        self._trusted_at_ms = self._clock.monotonic_ms()
+        self._next_check = node.alarm("clock", self._remind)
         self.holds = True
         self.is_alone = False
         self.leap_ms = 0
@@ -73,11 +73,11 @@ class ClockGuard:
     def poll(self, turn: Turn) -> Millis | None:
         """Return the time for a new block, or None after a leap. Call this in every turn."""
         now_ms = self._clock.now_ms()
-        passed_ms = self._clock.monotonic_ms() - self._believed_at_ms
+        passed_ms = self._clock.monotonic_ms() - self._trusted_at_ms
         leap_ms = now_ms - max(self._believed_ms + passed_ms, self._ledger_ms())
         self.leap_ms = leap_ms if self.holds and leap_ms > LEAP_MS and not self._is_vouched_for(now_ms) else 0
         if not self.leap_ms and now_ms >= self._believed_ms:
-            self._believe(now_ms, turn)
+            self._trust(now_ms, turn)
         behind_ms = self._ledger_ms() - now_ms
         trouble = (
             describe_clock_jump(leap_ms)
@@ -86,23 +86,23 @@ class ClockGuard:
             if behind_ms > LEAP_MS
             else ""
         )
-        is_news, self.trouble = bool(trouble) != bool(self.trouble), trouble
-        if is_news:
+        has_changed, self.trouble = bool(trouble) != bool(self.trouble), trouble
+        if has_changed:
             log.warning("the ledger %s", f"accepts no work: {trouble}" if trouble else "has resumed")
             self._notify_all(turn)
         elif trouble:  # otherwise a peer that gets a response would assume that the ledger is ready
             self._notify({message.to for message in (*turn.now, *turn.later)} & self._node.members.ids, turn)
-        if is_news or not self._next_look.is_set:
-            self._next_look.set(Millis(self._node.now() + (TELL_MS if trouble else MARK_MS)))
+        if has_changed or not self._next_check.is_set:
+            self._next_check.set(Millis(self._node.now() + (TELL_MS if trouble else MARK_MS)))
         return None if self.leap_ms else now_ms
 
     def confirm(self, turn: Turn) -> None:
         """Trust the current time, because the operator has confirmed it."""
-        self._believe(self._clock.now_ms(), turn)
+        self._trust(self._clock.now_ms(), turn)
 
-    def _believe(self, now_ms: int, turn: Turn) -> None:
+    def _trust(self, now_ms: int, turn: Turn) -> None:
         self._believed_ms = now_ms
-        self._believed_at_ms = self._clock.monotonic_ms()
+        self._trusted_at_ms = self._clock.monotonic_ms()
         if abs(now_ms - self._mark.time_ms) >= MARK_MS and not self._node.disk.lack:
             kernel = self._kernel()
             self._mark = _Mark(now_ms, kernel.boot, kernel.up_ms)

@@ -40,9 +40,9 @@ class DisputeQueries:
         self._unsaved: dict[bytes, bytes] = {}
         self._cases = RateLimits(node.now, CASES_PER_S)
         readers: Mapping[type[Value], Callable[[Message, Turn], None]] = {
-            AskCase: self._asked_case,
-            AskScores: self._asked_scores,
-            Hello: self._greeted,
+            AskCase: self._on_case_query,
+            AskScores: self._on_scores_query,
+            Hello: self._on_hello,
         }
         for kind, reader in readers.items():
             node.read(kind, reader)
@@ -55,13 +55,13 @@ class DisputeQueries:
             turn.put(self._unsaved, key, row)
             turn.after.append(lambda: self._unsaved.__delitem__(key))
 
-    def _asked_case(self, message: Message, turn: Turn) -> None:
+    def _on_case_query(self, message: Message, turn: Turn) -> None:
         job = decode(message.body, AskCase).job
         if self._cases.takes(message.sender):
-            news = preview_dispute(self._state(), self._node.ports.clock.now_ms(), job, message.sender)
-            turn.send(message.sender, news, after_save=True)
+            response = preview_dispute(self._state(), self._node.ports.clock.now_ms(), job, message.sender)
+            turn.send(message.sender, response, after_save=True)
 
-    def _greeted(self, message: Message, turn: Turn) -> None:
+    def _on_hello(self, message: Message, turn: Turn) -> None:
         """Resend the refutations of a node's jobs when it connects, because it may have been offline."""
         cases = self._state().cases
         kept = (
@@ -70,11 +70,11 @@ class DisputeQueries:
         for refuted in sorted(kept, key=lambda one: one.place):
             turn.send(message.sender, self._prove(refuted.event, refuted.place), after_save=True)
 
-    def _asked_scores(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskScores)
+    def _on_scores_query(self, message: Message, turn: Turn) -> None:
+        request = decode(message.body, AskScores)
         state = self._state()
         store = self._records.store
-        start = min(ask.start, state.events)
+        start = min(request.start, state.events)
         saved = store.scan(SCORE_EVENT, after=height_key(start - 1) if start else b"", limit=PAGE_EVENTS)
         rows = sorted(
             ({key: row for key, row in self._unsaved.items() if key >= height_key(start)} | dict(saved)).items()
@@ -84,13 +84,13 @@ class DisputeQueries:
         for place, row in page:
             turn.send(message.sender, self._prove(row[KEY_BYTES:], place), after_save=True)
         scores = sorted(state.scores.items())[:SCORES_MAX] if is_last else []
-        news = ScoreNews(
+        response = ScoreNews(
             network=state.network,
-            nonce=ask.nonce,
+            nonce=request.nonce,
             places=tuple(place for place, _ in page),
             next=state.events if is_last else page[-1][0] + 1,
             is_whole=start >= self._records.first_event(),
             is_last=is_last,
             scores=tuple(OperatorScore(*one) for one in scores),
         )
-        turn.send(message.sender, news, after_save=True)
+        turn.send(message.sender, response, after_save=True)

@@ -34,16 +34,16 @@ class EvmSigner:
     def _asked(self, message: Message, turn: Turn) -> None:
         if not self._allowed.takes(message.sender):
             return
-        ask = decode(message.body, AskEvmSignature)
-        found = self._finding(ask)
+        request = decode(message.body, AskEvmSignature)
+        found = self._build_statement(request)
         if isinstance(found, Unsigned):
-            given = EvmSignatureGiven(ask.nonce, found.value, None, b"")
+            given = EvmSignatureGiven(request.nonce, found.value, None, b"")
         else:
-            signature = self._key.sign(evm_digest(self._node.network, ask.job, found))
-            given = EvmSignatureGiven(ask.nonce, "", found, signature)
+            signature = self._key.sign(evm_digest(self._node.network, request.job, found))
+            given = EvmSignatureGiven(request.nonce, "", found, signature)
         turn.send(message.sender, given, after_save=True)  # an unsaved block could still be lost
 
-    def _finding(self, ask: AskEvmSignature) -> EvmStatement | Unsigned | None:
-        if ask.exhibit is None:
-            return None if is_refuted(self._state(), ask.job) else Unsigned.NOT_REFUTED
-        return build_evm_statement(self._state(), self._node.ports.clock.now_ms(), ask.job, ask.exhibit)
+    def _build_statement(self, request: AskEvmSignature) -> EvmStatement | Unsigned | None:
+        if request.exhibit is None:
+            return None if is_refuted(self._state(), request.job) else Unsigned.NOT_REFUTED
+        return build_evm_statement(self._state(), self._node.ports.clock.now_ms(), request.job, request.exhibit)

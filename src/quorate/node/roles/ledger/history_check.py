@@ -28,8 +28,8 @@ def replay_stored(
     """Replay a block from the sequencer's own store. Raise WorldError if it is invalid for this state."""
     try:
         return replay_block(state, journal, row, archive=archive, judge=judge)
-    except (PeerError, InvalidField) as fault:
-        raise broken(f"block {state.height + 1} cannot be replayed ({fault.field}: {fault.message})") from None
+    except (PeerError, InvalidField) as error:
+        raise broken(f"block {state.height + 1} cannot be replayed ({error.field}: {error.message})") from None
 
 
 class HistoryCheck:
@@ -52,9 +52,9 @@ class HistoryCheck:
             if head.time_ms > until_ms:
                 return False
             records.content(head)
-        except PeerError as fault:
+        except PeerError as error:
             # Delete the bad snapshot. The check continues to the next one, so no block is skipped.
-            log_refused(height, fault)
+            log_refused(height, error)
             await records.store.save([*records.removal(height)])
             return True
         await self._check(head)

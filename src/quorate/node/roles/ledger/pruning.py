@@ -57,8 +57,8 @@ class Pruner:
                 if head.time_ms >= before_ms:
                     return
                 records.ledger_of(head)  # test that it loads, as the older history is about to be deleted
-            except PeerError as fault:
-                log_refused(height, fault)
+            except PeerError as error:
+                log_refused(height, error)
                 continue
             older = takewhile(height.__gt__, records.heights())
             await records.mark([row for old in older for row in records.removal(old)], base=height)

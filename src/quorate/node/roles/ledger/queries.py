@@ -59,22 +59,22 @@ class LedgerQueries:
         self._sent: dict[NodeId, int] = {}
         """The number of the last change that was sent to each peer in `_known`."""
         self._parting: dict[NodeId, int] = {}
-        self._again = node.alarm("herald", self._repeat)
-        self._again.set(node.now())
+        self._resend_alarm = node.alarm("herald", self._repeat)
+        self._resend_alarm.set(node.now())
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
         return {
-            AskMembers: self._asked_members,
-            Hello: self._greeted,
-            AskChange: self._asked_change,
-            AskLogRoot: self._asked_root,
-            AskKeys: self._asked_keys,
-            AskAccount: self._asked_account,
-            AskTickets: self._asked_tickets,
-            AskNotes: self._asked_notes,
-            AskChannel: self._asked_channel,
-            AskAnchor: self._asked_anchor,
-            AskServices: self._asked_services,
+            AskMembers: self._on_members_query,
+            Hello: self._on_hello,
+            AskChange: self._on_change_query,
+            AskLogRoot: self._on_root_query,
+            AskKeys: self._on_keys_query,
+            AskAccount: self._on_account_query,
+            AskTickets: self._on_tickets_query,
+            AskNotes: self._on_notes_query,
+            AskChannel: self._on_channel_query,
+            AskAnchor: self._on_anchor_query,
+            AskServices: self._on_services_query,
         }
 
     def on_turn_end(self, turn: Turn) -> None:
@@ -82,20 +82,20 @@ class LedgerQueries:
         members, changes = self._node.members, self._state().changes
         fresh = range(members.known + 1, len(changes) + 1)
         for number in fresh:
-            heard = members.ids
+            accepted = members.ids
             change = members.follow(changes[number].event, turn)
-            if isinstance(change, Removed) and change.account in heard & self._node.ports.transport.peers():
+            if isinstance(change, Removed) and change.account in accepted & self._node.ports.transport.peers():
                 self._parting[change.account] = self._node.now() + FAREWELL_MS
                 members.keep_hearing(frozenset(self._parting))
         if fresh:
             self._notify_all(turn)
-            if not self._again.is_set:  # otherwise constant changes would postpone the resend forever
-                self._again.set(Millis(self._node.now() + TELL_AGAIN_MS))
+            if not self._resend_alarm.is_set:  # otherwise constant changes would postpone the resend forever
+                self._resend_alarm.set(Millis(self._node.now() + TELL_AGAIN_MS))
 
     def _repeat(self, key: bytes, turn: Turn) -> None:
         self._sent.clear()
         self._notify_all(turn)
-        self._again.set(Millis(self._node.now() + TELL_AGAIN_MS) if self._state().changes else None)
+        self._resend_alarm.set(Millis(self._node.now() + TELL_AGAIN_MS) if self._state().changes else None)
 
     def _notify_all(self, turn: Turn) -> None:
         now = self._node.now()
@@ -124,88 +124,92 @@ class LedgerQueries:
         if proofs:
             turn.send(peer, MemberNews(network=self._node.network, changes=tuple(proofs)), after_save=True)
 
-    def _greeted(self, message: Message, turn: Turn) -> None:
+    def _on_hello(self, message: Message, turn: Turn) -> None:
         self._known.pop(message.sender, None)
         self._notify(message.sender, self._prove, turn)
 
-    def _asked_members(self, message: Message, turn: Turn) -> None:
+    def _on_members_query(self, message: Message, turn: Turn) -> None:
         known = decode(message.body, AskMembers).known
         if known != self._known.get(message.sender):
             self._known[message.sender] = known
             self._notify(message.sender, self._prove, turn)
 
-    def _asked_change(self, message: Message, turn: Turn) -> None:
+    def _on_change_query(self, message: Message, turn: Turn) -> None:
         kept = self._state().changes.get(decode(message.body, AskChange).number)
         if kept and (proven := self._prove(kept.event, kept.place)):
             turn.send(message.sender, proven, after_save=True)
 
-    def _asked_root(self, message: Message, turn: Turn) -> None:
-        ask, state = decode(message.body, AskLogRoot), self._state()
-        if state.council.era >= ask.era:  # a lagging replica would deny a valid checkpoint
-            root = self._root(ask.size) if ask.size <= state.events else None
-            turn.send(message.sender, LogRootNews(ask.nonce, root), after_save=True)
+    def _on_root_query(self, message: Message, turn: Turn) -> None:
+        query, state = decode(message.body, AskLogRoot), self._state()
+        if state.council.era >= query.era:  # a lagging replica would deny a valid checkpoint
+            root = self._root(query.size) if query.size <= state.events else None
+            turn.send(message.sender, LogRootNews(query.nonce, root), after_save=True)
 
-    def _asked_keys(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskKeys)
-        account = self._state().accounts.get(ask.account)
+    def _on_keys_query(self, message: Message, turn: Turn) -> None:
+        query = decode(message.body, AskKeys)
+        account = self._state().accounts.get(query.account)
         bundle, record = (account.bundle, account.key_record) if account else (None, NO_KEY_RECORD)
-        turn.send(message.sender, KeyNews(self._node.network, ask.nonce, bundle, record), after_save=True)
+        turn.send(message.sender, KeyNews(self._node.network, query.nonce, bundle, record), after_save=True)
 
-    def _asked_account(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskAccount)
-        if ask.after and ask.account + ask.after not in self._state().answered:
+    def _on_account_query(self, message: Message, turn: Turn) -> None:
+        query = decode(message.body, AskAccount)
+        if query.after and query.account + query.after not in self._state().answered:
             return
-        holdings = get_holdings(self._state(), ask.account, self._node.ports.clock.now_ms())
-        news = AccountNews(network=self._node.network, nonce=ask.nonce, holdings=holdings)
-        turn.send(message.sender, news, after_save=True)
+        holdings = get_holdings(self._state(), query.account, self._node.ports.clock.now_ms())
+        response = AccountNews(network=self._node.network, nonce=query.nonce, holdings=holdings)
+        turn.send(message.sender, response, after_save=True)
 
-    def _asked_channel(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskChannel)
-        if self._state().height < ask.height:
+    def _on_channel_query(self, message: Message, turn: Turn) -> None:
+        query = decode(message.body, AskChannel)
+        if self._state().height < query.height:
             return  # a lagging "no such channel" would be mistaken for a closed channel
-        found = self._state().channels.get(ask.channel)
-        if found and ask.proof and (proven := self._prove(encode(found.opened), found.place)):
+        found = self._state().channels.get(query.channel)
+        if found and query.proof and (proven := self._prove(encode(found.opened), found.place)):
             turn.send(message.sender, proven, after_save=True)
         standing = ChannelStanding(MicroCredits(found.drawn_micro), Millis(found.ends_ms)) if found else None
-        turn.send(message.sender, ChannelNews(self._node.network, ask.channel, standing, ask.asked_ms), after_save=True)
+        turn.send(
+            message.sender, ChannelNews(self._node.network, query.channel, standing, query.asked_ms), after_save=True
+        )
 
-    def _asked_anchor(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskAnchor)
-        found = get_last_anchor(self._state(), ask.account, ask.log)
-        if (found.anchored.size if found else 0) < ask.size:
+    def _on_anchor_query(self, message: Message, turn: Turn) -> None:
+        query = decode(message.body, AskAnchor)
+        found = get_last_anchor(self._state(), query.account, query.log)
+        if (found.anchored.size if found else 0) < query.size:
             return
         if found and (proven := self._prove(encode(found.anchored), found.place)):
             turn.send(message.sender, proven, after_save=True)
-        news = AnchorNews(self._node.network, ask.nonce, found.anchored if found else None)
-        turn.send(message.sender, news, after_save=True)
+        response = AnchorNews(self._node.network, query.nonce, found.anchored if found else None)
+        turn.send(message.sender, response, after_save=True)
 
-    def _asked_services(self, message: Message, turn: Turn) -> None:
-        ask, state = decode(message.body, AskServices), self._state()
-        rows = find_services(state, ask)
-        for row in rows if ask.service or ask.name else ():
+    def _on_services_query(self, message: Message, turn: Turn) -> None:
+        query, state = decode(message.body, AskServices), self._state()
+        rows = find_services(state, query)
+        for row in rows if query.service or query.name else ():
             if row.place is not None and (proven := self._prove(encode(build_service_event(state, row)), row.place)):
                 turn.send(message.sender, proven, after_save=True)
-        news = ServiceNews(self._node.network, ask.nonce, tuple(row.record for row in rows))
-        turn.send(message.sender, news, after_save=True)
+        response = ServiceNews(self._node.network, query.nonce, tuple(row.record for row in rows))
+        turn.send(message.sender, response, after_save=True)
 
-    def _asked_tickets(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskTickets)
-        if ask.after and message.sender + ask.after not in self._state().answered:
+    def _on_tickets_query(self, message: Message, turn: Turn) -> None:
+        query = decode(message.body, AskTickets)
+        if query.after and message.sender + query.after not in self._state().answered:
             return
         funds = list_valid_funds(self._state(), message.sender, self._node.ports.clock.now_ms())
         for proven in filter(None, (self._prove(encode(fund.sales), fund.place) for fund in funds)):
             turn.send(message.sender, proven, after_save=True)
-        news = TicketNews(self._node.network, ask.nonce, tuple(fund.sales for fund in funds))
-        turn.send(message.sender, news, after_save=True)
+        response = TicketNews(self._node.network, query.nonce, tuple(fund.sales for fund in funds))
+        turn.send(message.sender, response, after_save=True)
 
-    def _asked_notes(self, message: Message, turn: Turn) -> None:
-        ask, state = decode(message.body, AskNotes), self._state()
-        tree = value_digest(ask.kind)
-        kept = state.spent_notes.get((tree, ask.nullifier)) if ask.nullifier else get_newest_event(state, ask.kind)
+    def _on_notes_query(self, message: Message, turn: Turn) -> None:
+        query, state = decode(message.body, AskNotes), self._state()
+        tree = value_digest(query.kind)
+        kept = (
+            state.spent_notes.get((tree, query.nullifier)) if query.nullifier else get_newest_event(state, query.kind)
+        )
         if kept and (proven := self._prove(kept.event, kept.place)):
             turn.send(message.sender, proven, after_save=True)
-        leaves = b"" if ask.nullifier else read_leaves(state, ask.kind, ask.start)
-        news = NoteNews(
-            self._node.network, ask.nonce, kept.event if kept else b"", get_root_at(state, tree, ask.size), leaves
+        leaves = b"" if query.nullifier else read_leaves(state, query.kind, query.start)
+        response = NoteNews(
+            self._node.network, query.nonce, kept.event if kept else b"", get_root_at(state, tree, query.size), leaves
         )
-        turn.send(message.sender, news, after_save=True)
+        turn.send(message.sender, response, after_save=True)
