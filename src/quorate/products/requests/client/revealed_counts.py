@@ -33,7 +33,7 @@ class _Series(NamedTuple):
 def find_revealed(
     tables: Sequence[OutputTable], everything: Sequence[OutputTable], few: int, budget: Budget
 ) -> Iterator[Finding]:
-    """Yield the cells of `tables` from which, with `everything`, a count from 1 to `few` can be worked out."""
+    """Yield the cells of `tables` that, together with all outputs (`everything`), reveal a count from 1 to `few`."""
     series = {table: list(_list_series(table, budget)) for table in everything}
     known: dict[tuple[str, ...], set[int]] = {}
     for table, own in series.items():
@@ -57,7 +57,7 @@ def find_revealed(
             if other is not table and table.counts and other.counts:
                 yield from _find_differences(table, other, few, budget)
         yield from _subtract_by_labels(table, everything, few, budget)
-        # Only rounding protects a mask against the totals that no rule here has recognised.
+        # Only rounding protects a masked count against totals that these rules fail to recognise.
         if table.masks and any(counts[0] % 5 for counts in table.counts.values()):
             mask = min(table.masks, key=lambda cell: cell.row)
             yield Finding("unchecked", mask, "every way to recover its masked counts, so ask for rounded counts")
@@ -66,7 +66,7 @@ def find_revealed(
 def _subtract_by_labels(
     table: OutputTable, everything: Sequence[OutputTable], few: int, budget: Budget
 ) -> Iterator[Finding]:
-    """Yield the hidden counts that follow from a count elsewhere, whose row has no label that contradicts theirs."""
+    """Yield the hidden counts that follow by subtraction from a total in any row with compatible labels."""
     labels = {name for row in table.rows for name in row.names if not TOTAL.search(split_words(name))}
     for column in table.columns:
         hidden = [(row, cell) for row, cell in column if cell in table.masks or is_hidden(cell.text)]
@@ -101,7 +101,7 @@ def _subtract_by_labels(
 
 
 def _sum_neighbours(table: OutputTable, row: Row, mask: Cell, shown: list[tuple[Row, int]], budget: Budget) -> set[int]:
-    """Return the sums of the counts beside a mask, and of those in its column that share some of its labels."""
+    """Return candidate sums: of the counts in a mask's row, and of those in its column that share its labels."""
     budget.spend(2 * len(shown) + len(row.cells) + 4 ** len(row.names) // 10)
     shared: Counter[frozenset[str]] = Counter()
     for other, count in shown:
@@ -112,7 +112,7 @@ def _sum_neighbours(table: OutputTable, row: Row, mask: Cell, shown: list[tuple[
 
 
 def _list_series(table: OutputTable, budget: Budget) -> Iterator[_Series]:
-    """Yield each row, each column, and each section of a column. All series down a column have the empty name."""
+    """Yield each row, each column, and each section of a column as a series. Column series have an empty name."""
     for row in table.rows:
         budget.spend(3 + len(row.cells))
         yield _build_series(table, row.labels, [(cell.heading, cell) for cell in row.cells])
@@ -142,7 +142,7 @@ def _build_series(table: OutputTable, name: tuple[str, ...], cells: Sequence[tup
     named = {cell for title, cell in cells if cell in table.counts and TOTAL.search(split_words(title))}
     largest = max((table.counts[cell][0] for _, cell in cells if cell in table.counts and cell not in named), default=0)
     for title, cell in cells:
-        # A name such as "total cholesterol" is not enough to make a total.
+        # A name such as "total cholesterol" does not by itself mark a total.
         if cell in named and (table.counts[cell][0] > largest or TOTAL.fullmatch(split_words(title))):
             series.totals[table.counts[cell][0]] = cell
         elif cell in table.counts or cell in table.masks or is_hidden(cell.text):
@@ -151,13 +151,13 @@ def _build_series(table: OutputTable, name: tuple[str, ...], cells: Sequence[tup
 
 
 def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, budget: Budget) -> Iterator[Finding]:
-    """Yield the hidden cells of a series, or else its total, if a total exceeds the visible counts by only a few."""
+    """Flag a series' hidden cells, or else its total, if a total exceeds the visible counts by at most `few`."""
     counts = [table.counts.get(cell, [0])[0] for cell in series.parts]
     hidden = [cell for cell in series.parts if cell not in table.counts]
     visible = sum(counts)
     if not visible:
         return
-    # Counts that are all rounded to 5 differ from their total by the rounding alone.
+    # If all counts are rounded to 5, a small difference from the total may be due to rounding alone.
     is_rounded = not any(count % 5 for count in counts)
 
     def find_total(part: int, totals: Container[int]) -> int:
@@ -189,7 +189,7 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
 
 
 def _find_by_example(table: OutputTable, column: _Column, few: int, budget: Budget) -> Iterator[Finding]:
-    """Yield the hidden counts that follow from the rest of their row in the same way as the nearest visible counts."""
+    """Yield the hidden counts that can be computed from their row, using a relation inferred from nearby rows."""
     for at, (row, cell) in enumerate(column):
         if not (cell in table.masks or is_hidden(cell.text)):
             continue
@@ -221,7 +221,7 @@ def _find_by_example(table: OutputTable, column: _Column, few: int, budget: Budg
 
 
 def _find_by_share(table: OutputTable, groups: Sequence[Sequence[tuple[str, Cell]]], few: int) -> Iterator[Finding]:
-    """Yield the shares that, multiplied by the size of their group, give a small count or leave one."""
+    """Yield the shares for which share times group size, or the rest of the group, is a small count."""
     products: dict[str, list[tuple[Cell, int, Number]]] = {}
     for group in groups:
         sizes = [
@@ -236,7 +236,7 @@ def _find_by_share(table: OutputTable, groups: Sequence[Sequence[tuple[str, Cell
             if 0 <= count.value <= sizes[0]:
                 products.setdefault(name, []).append((cell, sizes[0], count))
     for name, found in products.items():
-        # Shares that are proportional to the sizes are those of the groups among all people.
+        # Shares that are proportional to the group sizes are just each group's share of all people.
         lowest = max((count.value - count.error) / size**2 for _, size, count in found)
         is_of_all = len(found) > 1 and all(lowest <= (count.value + count.error) / size**2 for _, size, count in found)
         is_of_all = is_of_all and not re.search("mean|rate", name, re.I)
@@ -248,7 +248,7 @@ def _find_by_share(table: OutputTable, groups: Sequence[Sequence[tuple[str, Cell
 
 
 def _is_small_remainder(own: _Factors, examples: Sequence[tuple[int, _Factors]], few: int, budget: Budget) -> bool:
-    """Return whether one column minus up to three others gives the count of each example, and a small one in `own`."""
+    """Return whether one column minus up to three others gives each example's count, and a small count in `own`."""
     keys = [key for key, number in own.items() if number.value.is_integer() and all(key in one for _, one in examples)]
     totals: dict[tuple[float, ...], list[int | str]] = {}
     for key in keys:
@@ -264,7 +264,7 @@ def _is_small_remainder(own: _Factors, examples: Sequence[tuple[int, _Factors]],
 
 
 def _subtract_from_base(table: OutputTable, column: _Column, mask: Cell, few: int, budget: Budget) -> Iterator[Finding]:
-    """Yield a masked count if the percentages of the visible counts give away the total that includes it."""
+    """Flag a masked count if the percentages of the visible counts reveal the total that includes it."""
     budget.spend(len(column))
     shown = [(table.counts[cell][0], row, cell) for row, cell in column if cell in table.counts]
     count, row, cell = max(shown)
@@ -284,7 +284,7 @@ def _list_percentages(row: Row) -> list[int | str]:
 
 
 def _list_factors(row: Row, count: Cell, budget: Budget) -> _Factors:
-    """Return the numbers beside a count, by their column. Its own column has what follows it in brackets."""
+    """Return the numbers in a count's row, by column. For its own column, use the number in brackets after it."""
     budget.spend(len(row.cells) * (2 + len(row.cells) // 4))
     texts = {cell.key: cell.text for cell in row.cells if not is_hidden(cell.text)}
     texts[count.key] = count.text.partition("(")[2]
@@ -296,7 +296,7 @@ def _multiply(factors: _Factors, *keys: int | str | None) -> float:
 
 
 def _find_differences(table: OutputTable, other: OutputTable, few: int, budget: Budget) -> Iterator[Finding]:
-    """Yield the counts that differ by a few from those of a table that seems to count a part of the same people."""
+    """Yield the counts that differ by at most `few` from another table that seems to count a subset of the people."""
     budget.spend(sum(len(row.cells) + 1 for one in (table, other) for row in one.rows))
     own, theirs = (
         {

@@ -1,6 +1,6 @@
 """Guesses which cells of an output are counts, from their form, their labels and the other cells of their column.
 
-An integer is taken for a count unless something speaks against that, because a missed count is the worse mistake.
+An integer is treated as a count unless there is evidence against it, because a missed count is the worse mistake.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ STATED = re.compile(
 
 
 def find_counts(cells: Sequence[Cell]) -> Iterator[tuple[Cell, list[int]]]:
-    """Yield those of the labelled cells of one table that seem to hold counts, each with its counts."""
+    """Yield the cells of one table that seem to hold counts, each with its counts."""
     columns: dict[int | str, list[Cell]] = defaultdict(list)
     ends = {cell.row: cell.column for cell in cells if is_numeric(cell.text)}
     for cell in cells:
@@ -71,16 +71,16 @@ def _has_counts(column: Sequence[Cell], ends: dict[int, int], follows_counts: bo
     # Ratios and probabilities are often exactly 0 or 1, so those values prove nothing.
     if fractions > 2 * sum(value > 1 for value in integers):
         return False
-    # A phrase such as "seen the same day" or "women in group" only ends like the name of a key.
+    # A long heading such as "seen the same day" ends like the name of a grouping variable, but is not one.
     is_key = _KEY_WORDS.search(heading) and not (heading.count(" ") > 1 and max(integers) > 12)
     are_years = len(integers) > 2 and all(1980 < value < 2040 for value in integers)
     if _MEASURE_WORDS.search(heading) or is_key or are_years:
         return bool(COUNT_WORDS.search(heading))
-    # Codes stand to the left of the numbers that they label.
+    # Group codes are to the left of the numbers that they label.
     if follows_counts or 2 * sum(cell.column < ends[cell.row] for cell in numbers) <= len(numbers):
         return True
     if len({cell.text for cell in column if cell.heading and cell.text[0].isalpha()}) > max(len(set(integers)), 3):
-        return False  # A few numbers among many names are names too.
+        return False  # A few numbers among many names are labels too.
     steps = list(pairwise(integers))
     if all(cell.column == 1 for cell in numbers) and len(steps) > 1 and all(low < high for low, high in steps):
         return False
@@ -91,13 +91,13 @@ def _has_counts(column: Sequence[Cell], ends: dict[int, int], follows_counts: bo
 
 
 def _read_counts(cell: Cell, has_counts: bool, is_whole: bool) -> list[int]:
-    """Return the counts in a cell. `has_counts` decides about a bare integer whose row does not say what it is."""
+    """Return the counts in a cell. `has_counts` decides for a bare integer whose row label is inconclusive."""
     label = split_words(cell.label)
     heading = split_words(cell.heading)
     found = list(STATED.finditer(cell.text))
     if bare := _BARE.fullmatch(cell.text):
         is_other = _MEASURE_WORDS.search(label) or (not heading and cell.column == 2 and _KEY_WORDS.search(label))
-        # Among whole numbers, a long or distant label names a group even if it has the word for a statistic.
+        # In a column of integers, a long or distant label names a group even if it contains a word like "mean".
         is_group = is_whole and heading and (label.count(" ") > 1 or cell.column > 4)
         is_count = has_counts and (
             is_group or not is_other or COUNT_WORDS.search(heading) or re.fullmatch(_PEOPLE, heading)

@@ -1,7 +1,7 @@
-"""Reads the cells of a file exactly as its layout says, and compares them with its description.
+"""Reads the cells of a file exactly as its layout specifies, and compares them with its description.
 
-Nothing is guessed here, so a published description keeps its meaning when the guesses of `tables/` improve. Notes and
-totals are not skipped, and a cell with a currency is no number, because a script would meet them in the same way.
+Nothing is guessed here, so a published description keeps its meaning when the heuristics of `tables/` improve. Notes
+and totals are not skipped, and a cell with a currency is not a number, because that is how a script sees them.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
 
 
 def parse_cell(cell: str, column: Column, layout: Layout) -> Any:
-    """Return the value of a cell that is not missing. Raises ValueError if it has not the column's type."""
+    """Return the value of a cell that is not missing. Raise ValueError if it does not have the column's type."""
     if column.type == "text":
         return cell
     text = cell.strip()
@@ -142,10 +142,8 @@ def parse_values(cells: Sequence[str], column: Column, layout: Layout) -> dict[s
 
 
 def find_misfits(table: TableForm, cells: Cells, keys: Mapping[str, set[Any]]) -> Iterator[str]:
-    """Yield a sentence for each way in which cells contradict their description. It is for the owner alone.
-
-    `keys` has the values of each `table.column` that a key refers to.
-    """
+    """Yield a warning, for the owner only, for each way in which cells contradict their description. `keys` has the
+    values of each `table.column` that a key refers to."""
     for column, own in zip(table.columns, cells, strict=True):
         values = parse_values(own, column, table.layout)
         faults = {cell: _judge_value(value, column, keys) for cell, value in values.items()}

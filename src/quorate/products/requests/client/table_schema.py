@@ -25,7 +25,7 @@ _FIXED = {"groupChar": "", "bareNumber": True, "fieldsMatch": "exact", "uniqueKe
 
 
 class _Unsupported(Exception):
-    """Names a valid part of a schema that a description cannot express."""
+    """Raised for a valid part of a schema that a description cannot express."""
 
 
 def import_schema(path: Path, table: DraftTable, file: Path) -> DraftTable:
@@ -50,7 +50,7 @@ def read_decimal_mark(path: Path) -> str:
     try:
         marks = {one.get("decimalChar", ".") for one in _read_schema(path)["fields"] if one.get("type") == "number"}
     except (AttributeError, LookupError, TypeError):
-        return ""  # `import_schema` reports the fault
+        return ""  # `import_schema` reports the error
     return next((mark for mark in ".," if marks == {mark}), "")
 
 
@@ -130,7 +130,7 @@ def _convert_field(field: Any, found: Column, cells: set[str], layout: Layout) -
 
 
 def _parse_value(value: Any, column: Column, layout: Layout) -> Any:
-    """Return the value of a constraint, which a schema may write as the data would."""
+    """Parse the value of a constraint, which a schema may give as a string in the format of the data."""
     if not isinstance(value, str) or column.type in ("text", "boolean"):
         return value
     parsed = parse_cell(value, column, layout)

@@ -67,7 +67,7 @@ def build_review_app(session: BrowserSession, target: HeldRun | Path | None, out
         pages = {"/": first, "/requests": first, "/requests/{id}": held.show}
         buttons = {"/requests/{id}/release": held.release, "/requests/{id}/refuse": held.refuse}
     templates = load_standalone_templates(Path(__file__).parent.with_name("templates"), COMMAND, ["requests"])
-    # A browser sends its cookie to every port of this machine, so the cookie alone must get no page.
+    # A browser sends cookies to every port of a host, so the cookie alone must not grant access to any page.
     opening = dict.fromkeys(pages.values(), "Opening the review")
     return build_app(Site(Form, partial(html_of, templates=templates), pages, buttons, opening), session)
 
@@ -86,7 +86,7 @@ async def _show_list(form: Form) -> Page:
 
 @dataclass(frozen=True)
 class _HeldReview:
-    """The review by the owner, who has the held runs."""
+    """The review pages for the data owner, who has the held runs."""
 
     only: HeldRun | None
     out: Path | None
@@ -212,7 +212,7 @@ class _InternalReview:
         return _show_decision(decision, f"You released {', '.join(draft.outputs)}")
 
     async def refuse(self, form: Form) -> Page:
-        """Pass a further checker's refusal on to the analyst, in the words that the owner has confirmed."""
+        """Forward another checker's refusal to the analyst, with the reasons as the owner confirmed them."""
         draft = answers.open_internal(self.path)
         _require_shown(form, draft.decision.text.digest)
         refused = draft.decision.refused | _read_reasons(form, list(draft.outputs))
@@ -251,7 +251,7 @@ def _require_shown(form: Form, digest: str) -> None:
 
 
 def _read_choices(form: Form, names: list[str]) -> dict[str, str]:
-    """Return the digest that was shown for each file to release. Fields have numbers, since names may be any text."""
+    """Return the displayed digest of each file to release. Fields are numbered, because names may be any text."""
     choices = {name: form.text(f"file-{number}") for number, name in enumerate(names, 1)}
     if undecided := [name for name, choice in choices.items() if not choice]:
         fix = "choose Release or Refuse for each file"
@@ -260,7 +260,7 @@ def _read_choices(form: Form, names: list[str]) -> dict[str, str]:
 
 
 def _read_reasons(form: Form, names: list[str]) -> dict[str, str]:
-    """Return the reason for each refused file whose card has a field for one."""
+    """Return the reason for each refused file that has a reason field in the form."""
     reasons = {}
     for number, name in enumerate(names, 1):
         reason = form.text(f"reason-{number}")
@@ -280,7 +280,7 @@ def _read_overruled(form: Form, names: list[str]) -> list[str]:
 
 
 def _show_decision(decision: Decision, done: str) -> Page:
-    """Return the page that says what to do next. `done` is its headline if the answer was written."""
+    """Return the page that shows the next step. `done` is its headline if the answer was written."""
     if decision.entry:
         headline = Headline("good", done, "The decision is in your record.")
     else:
@@ -291,11 +291,11 @@ def _show_decision(decision: Decision, done: str) -> Page:
     return Page("decided", headline, {"decision": decision, "argument": argument}, again_s=0)
 
 
-# Prepares code and outputs for the review page. Whatever is too long to be shown is announced, never dropped.
+# The code below builds the previews of code and outputs. Content that is too long to show is reported as omitted.
 
 
 class Grid(NamedTuple):
-    """Rows by their numbers. `flagged` has rows and columns, where column 0 is the whole row."""
+    """The rows to show, by number. `flagged` has (row, column) pairs, where column 0 means the whole row."""
 
     rows: dict[int, Sequence[str]]
     flagged: set[tuple[int, int]]
@@ -311,7 +311,7 @@ class PartPreview(NamedTuple):
 
 
 class OutputPreview(NamedTuple):
-    """An output as the page shows it. `grid` has its cells or lines, and `lines` a parsed file as it is stored."""
+    """An output as the page shows it. `grid` has its cells or lines, and `lines` the raw text of a parsed file."""
 
     name: str
     title: str
@@ -339,16 +339,16 @@ def build_grid(rows: Sequence[Sequence[str]], flags: Sequence[Flag] = ()) -> Gri
 
 
 def split_lines(content: bytes, flags: Sequence[Flag] = ()) -> Grid:
-    """Return a text with one line in each row."""
+    """Return a grid with one line of the text in each row."""
     text = content.decode(errors="backslashreplace").replace("\r\n", "\n").removesuffix("\n")
-    # Each line costs far more memory than its bytes, and no check flags a later one.
+    # Cap the lines: each costs far more memory than its bytes, and the checks flag none beyond this limit.
     lines = text.split("\n", PARSED_CELLS_MAX + 1)[: PARSED_CELLS_MAX + 1] if content else []
     grid = build_grid([(line,) for line in lines], flags)
     return grid._replace(omitted=text.count("\n") + bool(content) - len(grid.rows))
 
 
 def preview_unread(output: HeldOutput, check: OutputCheck) -> OutputPreview:
-    """Prepare an output that is too large to be read."""
+    """Return the preview of an output that is too large to be read."""
     title = TITLES.get(output.name, output.name)
     return OutputPreview(
         output.name, title, output.sha256, output.size_bytes, check, build_grid(()), build_grid(()), ""
@@ -369,10 +369,10 @@ def _preview_parts(notebook: Notebook, flags: Sequence[Flag]) -> tuple[PartPrevi
 
 
 def preview_output(name: str, content: bytes, check: OutputCheck) -> OutputPreview:
-    """Prepare an output. Its content decides whether it is a figure, whatever its name is."""
+    """Return the preview of an output. Its content, not its name, decides whether it is shown as a figure."""
     figures = figures_of({f"figure.{check.kind}": content})
     lines = split_lines(content if check.kind in ("table", "json") else b"")
-    # The checks may have stopped before the end of a long text, and the page must not.
+    # The checks may have stopped before the end of a long text, so the page splits the full content itself.
     grid = split_lines(content, check.flags) if check.kind == "text" else build_grid(check.rows, check.flags)
     title = TITLES.get(name, name)
     figure = "".join(figures.values())

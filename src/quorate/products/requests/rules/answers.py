@@ -1,4 +1,4 @@
-"""The signed release, refusal and record entry, and the owner's private opening. These are stored formats."""
+"""The stored formats of the signed release, refusal and record entry, and of the owner's private opening."""
 
 from __future__ import annotations
 
@@ -37,18 +37,17 @@ Time: TypeAlias = Annotated[str, msgspec.Meta(max_length=32)]
 
 
 class ReleasedFile(Document, frozen=True):
-    """An approved output. Its digest is salted if it goes into a secure sum, because nobody gets the file then."""
+    """An approved output. Its digest is salted if it goes into a secure sum, where the file itself stays secret."""
 
     name: OutputName
     sha256: Sha256
 
 
 class Release(Document, frozen=True, omit_defaults=True):
-    """What the owner and the checkers sign: a run of the request on the described data, and the files that may leave.
+    """The signed approval by the owner and the checkers: a run of the request, and the files that may be released.
 
-    `seed` and `outcome` are salted. One digest stands for all outputs, so it shows neither their names nor their
-    number. `into` names the secure sum that gets the files in place of the analyst. `refused` has the reasons why
-    other outputs stay.
+    `seed` and `outcome` are salted digests. `outcome` covers all outputs, and hides their names and number. `into`
+    names the secure sum that receives the files instead of the analyst. `refused` has the reasons for other outputs.
     """
 
     request: Sha256
@@ -61,10 +60,8 @@ class Release(Document, frozen=True, omit_defaults=True):
 
 
 class Refusal(Document, frozen=True, omit_defaults=True):
-    """What the owner signs if nothing leaves. It does not say whether the script was run.
-
-    With `refused`, it is only about those outputs, and otherwise about the whole request.
-    """
+    """The owner's signed refusal of the outputs in `refused`, or of the whole request if that is empty. It does not
+    reveal whether the script was run."""
 
     request: Sha256
     description: Sha256
@@ -73,14 +70,14 @@ class Refusal(Document, frozen=True, omit_defaults=True):
 
 
 class Objection(Document, frozen=True):
-    """What a further checker signs who refuses files of a release. It goes to the owner, never to the analyst."""
+    """A checker's signed objection to files of a release. It goes to the owner, never to the analyst."""
 
     release: Sha256
     refused: OutputNotes
 
 
 class Seal(Document, frozen=True):
-    """The owner's statement that its record has an entry for a release or refusal. It turns either into an answer."""
+    """The owner's statement that a release or refusal is in the record. It makes that decision a final answer."""
 
     format: Literal["quorate answer 1"]
     decision: Sha256
@@ -88,13 +85,13 @@ class Seal(Document, frozen=True):
 
 
 class Confirmation(Document, frozen=True):
-    """What a second person signs whose rerun on the real data gave the same bytes."""
+    """A second person's signed statement that a rerun on the real data gave the same bytes."""
 
     release: Sha256
 
 
 class RecordEntry(Document, frozen=True):
-    """A link of the owner's record. An answer has its digest, so `nonce` keeps the analyst from guessing `time`."""
+    """An entry of the owner's record. The analyst sees its digest, so `nonce` prevents guessing `time`."""
 
     previous: Sha256
     nonce: Sha256
@@ -105,7 +102,7 @@ class RecordEntry(Document, frozen=True):
 
 
 class RecordHead(Document, frozen=True):
-    """What the owner signs when it exports its record, so that nobody else can cut off the end."""
+    """The signed end of an exported record, which prevents anyone else from truncating the export."""
 
     format: Literal["quorate release record 1"]
     entries: Amount
@@ -114,14 +111,14 @@ class RecordHead(Document, frozen=True):
 
 
 class AnswerOpening(Document, frozen=True):
-    """What a rerun needs beside the real files. It stays with the owner. `tables` has the salt of each real file."""
+    """The secrets that a rerun needs besides the real files. `tables` has each file's salt. The owner keeps it."""
 
     format: Literal["quorate answer opening 1"]
     seed: Sha256
     salt: Sha256
     tables: dict[str, Sha256]
     limits: RecipeLimits
-    """They are private, because they may follow from the size of the real files."""
+    """The limits are private, because they may reveal the size of the real files."""
 
 
 class SignedDecision(NamedTuple):
@@ -162,7 +159,7 @@ class SignedDecision(NamedTuple):
 
 
 def check_decision(text: SignedText, request_text: SignedText, description_text: SignedText) -> SignedDecision:
-    """Verify that the owner has signed a decision about this request. The caller must look at `missing`."""
+    """Verify that the owner has signed a decision about this request. The caller must check `missing`."""
     description, _ = open_description(description_text.to_bytes())
     request, _, analysts = open_document(request_text.to_bytes(), REQUEST_TYPE, Request, "request")
     document: Release | Refusal
@@ -193,6 +190,6 @@ def digest_seed(opening: AnswerOpening) -> str:
 
 
 def digest_outcome(opening: AnswerOpening, has_failed: bool, digests: Mapping[str, str]) -> str:
-    """Return one salted digest of all outputs, which are given by their digests. As in a bundle, the log is none."""
+    """Return one salted digest of all outputs, given by their digests. As in a bundle, the log is excluded."""
     outputs = sorted(pair for pair in digests.items() if pair[0] != LOG_NAME)
     return sha256_of(bytes.fromhex(opening.salt), b"outcome", json_bytes([has_failed, outputs]))
