@@ -167,17 +167,17 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
 
     masks = [at for at, cell in enumerate(series.parts) if cell in table.masks]
     dashes = [at for at, cell in enumerate(series.parts) if cell.text and cell not in table.counts]
-    said = "a total minus the other counts gives a small count that is not shown"
+    message = "a total minus the other counts gives a small count that is not shown"
     if visible in series.totals and len(series.totals) == 1 and not masks:
         return
     if len(counts) > 1 and (total := find_total(visible, series.totals)):
         yield from (
-            Finding("revealed", cell, said)
+            Finding("revealed", cell, message)
             for cell in [series.parts[at] for at in masks or dashes] or [series.totals[total]]
         )
     elif (masks or (len(hidden) == 1 and not series.name)) and find_total(visible, known):
-        said = "the total of another section or output, minus the other counts, gives this count"
-        yield from (Finding("revealed", cell, said) for cell in [series.parts[at] for at in masks] or hidden)
+        message = "the total of another section or output, minus the other counts, gives this count"
+        yield from (Finding("revealed", cell, message) for cell in [series.parts[at] for at in masks] or hidden)
     elif visible not in series.totals:
         # A column may list several variables without a gap, and its total may have any name.
         sums = [0, *accumulate(counts)]
@@ -185,7 +185,7 @@ def _subtract(table: OutputTable, series: _Series, known: set[int], few: int, bu
         for at in masks or (dashes if len(dashes) == 1 else []):
             runs = product(sums[max(at - _RUN_MAX, 0) : at + 1], sums[at + 1 : at + _RUN_MAX])
             if any(find_total(part, totals) for part in {end - start for start, end in runs} - {0}):
-                yield Finding("revealed", series.parts[at], said)
+                yield Finding("revealed", series.parts[at], message)
 
 
 def _find_by_example(table: OutputTable, column: _Column, few: int, budget: Budget) -> Iterator[Finding]:
@@ -312,5 +312,5 @@ def _find_differences(table: OutputTable, other: OutputTable, few: int, budget: 
     }
     steps = differences.values()
     if 2 * len(steps) > max(len(own), 2) and min(steps) * max(steps) >= 0 and any(step % 5 for step in steps):
-        said = "this count and the same count in another table differ by only a few people"
-        yield from (Finding("revealed", cell, said) for cell, step in differences.items() if 1 <= abs(step) <= few)
+        message = "this count and the same count in another table differ by only a few people"
+        yield from (Finding("revealed", cell, message) for cell, step in differences.items() if 1 <= abs(step) <= few)

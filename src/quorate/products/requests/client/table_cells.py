@@ -67,8 +67,8 @@ def read_cells(content: bytes, table: TableForm, name: str = "") -> Cells:
     if names != described:
         pairs = enumerate(zip(names, described, strict=False), 1)
         wrong = (f"column {at} is {found!r}, and not {wanted!r}" for at, (found, wanted) in pairs if found != wanted)
-        said = next(wrong, f"the file has {plural(len(names), 'column')}, and its description has {len(described)}")
-        raise BadTable(said, field=name or table.path, fix="describe all columns, in the order of the file")
+        message = next(wrong, f"the file has {plural(len(names), 'column')}, and its description has {len(described)}")
+        raise BadTable(message, field=name or table.path, fix="describe all columns, in the order of the file")
     return [[cell.removesuffix(TYPE_MARK) for cell in cells] for cells in columns]
 
 
@@ -87,15 +87,15 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
         for number, row in enumerate(_split_rows(content, layout, name), 1):
             if number > len(layout.preamble) and not _is_blank(row, layout):
                 rows.append((number, row))
-    except csv.Error as fault:
+    except csv.Error as error:
         fix = (
             "close each quoted cell directly before its separator, and double the quotation marks inside it; "
             "or, if no cell contains the separator, describe the file with --quotes text"
         )
-        raise BadTable(f"the row is not valid CSV: {fault}", field=f"row {number + 1} of {name}", fix=fix) from None
-    except (UnicodeError, LookupError) as fault:
-        said = f"the file is not CSV in the encoding {layout.encoding}: {fault}"
-        raise BadTable(said, field=name, fix="check the encoding") from None
+        raise BadTable(f"the row is not valid CSV: {error}", field=f"row {number + 1} of {name}", fix=fix) from None
+    except (UnicodeError, LookupError) as error:
+        message = f"the file is not CSV in the encoding {layout.encoding}: {error}"
+        raise BadTable(message, field=name, fix="check the encoding") from None
     if not rows:
         raise BadTable("the table is empty", field=name, fix="add a header and at least one row")
     if layout.header:
@@ -104,9 +104,9 @@ def read_columns(content: bytes, layout: Layout, name: str) -> tuple[list[str], 
         names = [str(number) for number in range(1, len(rows[0][1]) + 1)]
     for number, row in rows:
         if len(row) > len(names):
-            said = f"the row has {len(row)} cells, but the table has {plural(len(names), 'column')}"
+            message = f"the row has {len(row)} cells, but the table has {plural(len(names), 'column')}"
             fix = "check the separator and the header row; else add names to the header, or quote cells with separators"
-            raise BadTable(said, field=f"row {number} of {name}", fix=fix)
+            raise BadTable(message, field=f"row {number} of {name}", fix=fix)
     return names, [[row[at] if at < len(row) else "" for _, row in rows] for at in range(len(names))]
 
 
@@ -146,19 +146,19 @@ def find_misfits(table: TableForm, cells: Cells, keys: Mapping[str, set[Any]]) -
     values of each `table.column` that a key refers to."""
     for column, own in zip(table.columns, cells, strict=True):
         values = parse_values(own, column, table.layout)
-        faults = {cell: _judge_value(value, column, keys) for cell, value in values.items()}
-        faults |= dict.fromkeys(() if column.empty else column.missing, "missing, although empty is 0")
+        problems = {cell: _judge_value(value, column, keys) for cell, value in values.items()}
+        problems |= dict.fromkeys(() if column.empty else column.missing, "missing, although empty is 0")
         rows: dict[str, list[int]] = {}
         seen: set[str] = set()
         for number, cell in enumerate(own, 1):
             is_repeated = column.unique and cell in seen and cell in values
-            rows.setdefault(faults.get(cell) or ("repeated" if is_repeated else ""), []).append(number)
+            rows.setdefault(problems.get(cell) or ("repeated" if is_repeated else ""), []).append(number)
             seen.add(cell)
         place = f"{table.name}.{column.name}"
-        for fault, numbers in rows.items():
-            if fault:
+        for problem, numbers in rows.items():
+            if problem:
                 count = "1 cell is" if len(numbers) == 1 else f"{len(numbers):,} cells are"
-                yield f"{place}: {count} {fault} (first in data row {numbers[0]})"
+                yield f"{place}: {count} {problem} (first in data row {numbers[0]})"
         if column.empty and column.type != "text" and seen.isdisjoint(column.missing):
             yield f"{place}: no cell is missing, although empty is above 0, so scripts may see another type"
         if table.layout.format == "csv" and _has_narrower_type(list(values), column, table.layout):

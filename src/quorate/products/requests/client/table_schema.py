@@ -37,12 +37,12 @@ def import_schema(path: Path, table: DraftTable, file: Path) -> DraftTable:
     cells = read_cells(read_sample(stamp_file(file), is_csv=table.layout.format == "csv"), table)
     try:
         return _convert_schema(schema, table, cells)
-    except _Unsupported as fault:
-        raise BadText(f"{fault} is not supported", field=str(path), fix="remove it from a copy of the schema") from None
-    except (AttributeError, LookupError, TypeError, ValueError) as fault:
-        said = f"the property {fault} is missing" if isinstance(fault, KeyError) else str(fault)[:200]
+    except _Unsupported as error:
+        raise BadText(f"{error} is not supported", field=str(path), fix="remove it from a copy of the schema") from None
+    except (AttributeError, LookupError, TypeError, ValueError) as error:
+        message = f"the property {error} is missing" if isinstance(error, KeyError) else str(error)[:200]
         fix = "pass a Frictionless Table Schema of this file"
-        raise BadText(f"the schema cannot be used: {said}", field=str(path), fix=fix) from None
+        raise BadText(f"the schema cannot be used: {message}", field=str(path), fix=fix) from None
 
 
 def read_decimal_mark(path: Path) -> str:

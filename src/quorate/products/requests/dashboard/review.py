@@ -152,8 +152,8 @@ class _HeldReview:
             also = f", and refused {', '.join(refused)}" if refused else ""
             return _show_decision(decision, f"You released {', '.join(approved)}{also}")
         if not refused:
-            said = "you have refused every file without a reason or skipped it, so there is nothing to sign"
-            raise InvalidField(said, field="file", fix='decide on a file, or use "Refuse the whole request"')
+            message = "you have refused every file without a reason or skipped it, so there is nothing to sign"
+            raise InvalidField(message, field="file", fix='decide on a file, or use "Refuse the whole request"')
         return _show_decision(answers.refuse_files(held, refused, self.out), f"You refused {', '.join(refused)}")
 
     async def refuse(self, form: Form) -> Page:
@@ -266,8 +266,8 @@ def _read_reasons(form: Form, names: list[str]) -> dict[str, str]:
         reason = form.text(f"reason-{number}")
         is_refused = form.text(f"file-{number}") == REFUSE
         if reason and not is_refused:
-            said = f"you gave a reason to refuse {name}, but did not choose Refuse"
-            raise InvalidField(said, field="reason", fix="choose Refuse, or delete the reason")
+            message = f"you gave a reason to refuse {name}, but did not choose Refuse"
+            raise InvalidField(message, field="reason", fix="choose Refuse, or delete the reason")
         if is_refused and not reason and form.texts(f"reason-{number}"):
             raise InvalidField(f"you gave no reason to refuse {name}", field="reason", fix="say what must change")
         if reason:
@@ -285,8 +285,8 @@ def _show_decision(decision: Decision, done: str) -> Page:
         headline = Headline("good", done, "The decision is in your record.")
     else:
         needed = f"You signed, and the release needs {plural(decision.missing, 'more signature')}"
-        said = needed if decision.missing else "You signed, and no more signatures are needed"
-        headline = Headline("busy", said, "Nothing has been released yet.")
+        title = needed if decision.missing else "You signed, and no more signatures are needed"
+        headline = Headline("busy", title, "Nothing has been released yet.")
     argument = shlex.quote(decision.path.name if decision.path else "")
     return Page("decided", headline, {"decision": decision, "argument": argument}, again_s=0)
 
