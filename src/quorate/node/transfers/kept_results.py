@@ -1,10 +1,9 @@
-"""What a member tells the requester's node about the large files of a result (docs/adr/jobs.md).
+"""Serves a requester node's requests about the large result files that a member stores (docs/adr/jobs.md).
 
-All requests are requests for a range, so the transport authenticates their sender and no message is needed:
-
-    the id of the agreement        is answered with the encoded `ChunkList`, whose digest is the address of the chunks
-    `name_release(agreement)`      says that the node has all chunks, so the member removes its copy
-    `name_spare(agreement)`        says the same, but the member keeps its copy for a restore while it has room
+All are range requests, so the transport authenticates the sender. The requested name selects the action:
+- the agreement's id: return the encoded `ChunkList`, whose digest is the address of the chunks
+- `name_release(agreement)`: the node has all chunks, so the member removes its copy
+- `name_spare(agreement)`: the node has all chunks, but the member keeps its copy as a backup while it has room
 """
 
 from __future__ import annotations

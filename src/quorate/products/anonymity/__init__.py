@@ -1,6 +1,5 @@
-"""Anonymous jobs: a ticket or a note pays a one-time identity (docs/guides/privacy/anonymous.md,
-docs/guides/privacy/notes.md).
+"""Anonymous jobs, which a one-time identity submits after a ticket or a note has funded it.
 
-`client/` holds and spends them, `api/` and `node/` sell and redeem them, and `cli/` has the commands. The rules for
-their money are in `ledger/`.
+`client/` stores and spends tickets and notes, `api/` and `node/` sell and redeem them, and `cli/` has the commands.
+Their accounting rules are in `ledger/`. See docs/guides/privacy/anonymous.md and docs/guides/privacy/notes.md.
 """

@@ -1,4 +1,4 @@
-"""The endpoints of notes. Their owner asks the public ones without a session, so that nothing names the owner."""
+"""The endpoints for notes. An owner calls the public ones without a session, and so stays anonymous."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The endpoints of tickets. A holder asks the public ones without a session, so that nothing names its buyer."""
+"""The endpoints for tickets. A holder calls the public ones without a session, so the buyer stays anonymous."""
 
 from __future__ import annotations
 

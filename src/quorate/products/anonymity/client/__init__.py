@@ -1,1 +1,1 @@
-"""Anonymous jobs in the client: `tickets/` or `notes/` pay a one-time identity, and `anonymous` is its client."""
+"""Client code for anonymous jobs: `tickets/` or `notes/` fund a one-time identity, and `anonymous` uses it."""

@@ -1,5 +1,4 @@
-"""The client of a fresh identity that a ticket or a note has paid (docs/guides/privacy/anonymous.md). It never names
-the buyer."""
+"""The client of a one-time identity that a ticket or note has funded (docs/guides/privacy/anonymous.md)."""
 
 from __future__ import annotations
 
@@ -32,8 +31,8 @@ if TYPE_CHECKING:
 
 
 class AnonymousClient(Client):
-    """It sees only its own jobs. They are linked with each other, so take a new client for each. Its `paper` is one
-    of those that `buyers` accounts have paid for, and its owner did so at `bought_ms`."""
+    """A client that never reveals who paid for it. Its jobs are linkable, so use a new client for each job. `paper` is
+    "ticket" or "note", `bought_ms` is its purchase time, and `buyers` is the size of its anonymity set."""
 
     def __init__(
         self,
@@ -73,7 +72,7 @@ class AnonymousClient(Client):
         return await super().submit_many([self._nameless(draft) for draft in drafts])
 
     def _nameless(self, draft: Draft) -> Draft:
-        """The `name` stays on this machine. Its file is how the wallet knows the job, before the node does."""
+        """Adapt a draft for anonymous use. It always gets a local `name`, whose file records the job in the wallet."""
         require_nameless(draft)
         budget_micro = MicroCredits(min(draft.budget_micro, max(1, self.amount_micro - self.genesis.bond_micro)))
         lanes = draft.lanes._replace(is_anonymous=True) if draft.lanes else None
@@ -98,7 +97,7 @@ def require_nameless(draft: Draft, key: str = "") -> None:
 
 
 async def paid_identity(notes: Notes, tickets: Tickets, least_micro: int = 0, *, buy: bool = False) -> TakenHolder:
-    """A note comes first, because it needs no issuer. Who has notes that cannot be used is sold no ticket instead."""
+    """Fund an identity with a note, which needs no issuer, or else a ticket. If notes are refused, buy none."""
     try:
         taken = await notes.take(least_micro)
     except (NoCrowd, PolicyRefused):
@@ -136,7 +135,7 @@ async def aconnect_anonymously(
 
 
 def client_of_job(job: str | None, home: Home = None, user: str = USER) -> AnonymousClient | None:
-    """The client that has sent this job, if a ticket or a note paid it. None stands for the user's newest job."""
+    """Return the anonymous client that submitted `job` (by default the newest job), or None if it was not one."""
     root = home_folder("" if home is None else str(home))
     keyring = keyring_of(root, user)
     if (path := folder_of_job(keyring.folder, job)) is None:

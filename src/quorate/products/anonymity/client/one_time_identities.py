@@ -1,13 +1,12 @@
-"""The fresh identities that tickets and notes pay. Each has a folder, which is also its keyring.
+"""The one-time identities (*holders*) that tickets and notes fund. They never share their owner's session or
+connection.
 
-client/tickets/<name>/, client/notes/<name>/
-    shown         its redemption has begun
-    redeemed      it has ended; the file has the size of the crowd
-    closed        nothing is left in it
-    used          a copy of this folder has paid a job
-    names/<job>   the jobs that it has paid
-
-A fresh identity never uses a connection or a session of its owner.
+Each has a directory, client/tickets/<name>/ or client/notes/<name>/, which is its keyring and has these markers:
+    shown         the redemption has begun
+    redeemed      the redemption is complete; the file has the size of the anonymity set
+    closed        no money is left
+    used          a copy of this directory has paid for a job
+    names/<job>   a job that the identity has paid for
 """
 
 from __future__ import annotations
@@ -39,12 +38,12 @@ from quorate.model.units import MicroCredits, Millis, NodeId
 Mark = Literal["shown", "redeemed", "closed", "named", "refused", "seen", "used"]
 _LOCK = "ticket"
 _LOCKED_OUT = errors.NotSignedIn, errors.WrongNetwork
-"""The node has forgotten a holder, or the user is at another node by now."""
+"""The errors that occur if the node has forgotten a holder, or the user has moved to another node."""
 _Saved = TypeVar("_Saved")
 
 
 class Holder(NamedTuple):
-    """A fresh identity, the `node` that lets it in, and what its owner has paid for it at `bought_ms`."""
+    """A one-time identity, the `node` that admits it, and the amount that its owner paid at `bought_ms`."""
 
     identity: Identity
     node: NodeId
@@ -83,7 +82,7 @@ class HolderFolder(ABC):
 
     @property
     def buyers(self) -> int:
-        """The accounts in the crowd at the time of the redemption."""
+        """The number of accounts in the anonymity set at the time of the redemption."""
         return int(text) if (text := read_secret(self._path / "redeemed").strip()).isdigit() else 0
 
     @property
@@ -95,7 +94,7 @@ class HolderFolder(ABC):
         return bool(self.jobs) or self.has("used")
 
     def locked(self) -> Callable[[], None] | None:
-        """What ends the lock. None if another process has this folder, or has used it meanwhile."""
+        """Lock the directory and return the unlock function, or None if another process holds it or has used it."""
         try:
             lock = self.keyring.claim(_LOCK)
         except errors.WorldError:
@@ -107,14 +106,14 @@ class HolderFolder(ABC):
 
 
 class TakenHolder(NamedTuple):
-    """A paid identity without a job. No other process takes it until `release` is called."""
+    """A funded, unused identity. No other process can take it until `release` is called."""
 
     folder: HolderFolder
     release: Callable[[], None]
 
 
 class Holding:
-    """Acts for the fresh identities of one user."""
+    """Makes requests and transfers on behalf of one user's one-time identities."""
 
     def __init__(self, draw_verifier: DrawVerifier, api: ApiClient, draw: RandomBytes) -> None:
         self._draw_verifier = draw_verifier
@@ -123,7 +122,7 @@ class Holding:
 
     @property
     def suite(self) -> Suite:
-        """The user's own could link the two."""
+        """The signature suite for new identities. It is the default, since the user's own could link the two."""
         suites = self._draw_verifier.genesis.suites
         return DEFAULT_SUITE if DEFAULT_SUITE in suites else Suite(suites[0])
 
@@ -133,7 +132,7 @@ class Holding:
 
     @contextlib.asynccontextmanager
     async def acting(self, folder: HolderFolder | None) -> AsyncIterator[tuple[Identity, ApiClient]]:
-        """The keys and the API client of this holder, or the user's own."""
+        """Yield the identity and API client of this holder, or the user's own if `folder` is None."""
         if folder is None:
             yield self._draw_verifier.identity, self._api
             return
@@ -141,14 +140,14 @@ class Holding:
             yield holder.identity, own
 
     async def gathered(self, folders: Sequence[HolderFolder]) -> tuple[HolderFolder | None, int]:
-        """Sends the change of settled jobs to the last of their holders. Returns that one and its money."""
+        """Move the change of all settled jobs to the last of their holders. Return that holder and its balance."""
         used = (folder for folder in folders if folder.is_used and not folder.has("closed"))
         settled = [folder for folder in used if await self._is_settled(folder)]
         if not settled:
             return None, 0
         *others, newest = settled
         async with self.acting(newest) as (identity, api):
-            had = await _balance_micro(identity, api)  # afterwards, a validator that is behind could answer
+            had = await _balance_micro(identity, api)  # read first, as a lagging validator may miss transfers
         return newest, had + sum([await self.emptied(folder, identity.node_id) for folder in others])
 
     async def _is_settled(self, folder: HolderFolder) -> bool:
@@ -164,9 +163,9 @@ class Holding:
         return all(view.settled for view in views)
 
     async def given_back(self, folder: HolderFolder) -> int:
-        """Sends the money of a holder to the user, unless it has paid a job: a folder from a backup does not know of
-        it, and the transfer would show everybody whose job it was. If its node does not let the holder in, the user
-        brings the order. At a node of release 0.2.0 a tenant may not, and gets nothing for now."""
+        """Refund a holder's money to the user, and return the amount. Refund nothing if it has paid for a job (which a
+        restored directory may not record), because the transfer would reveal whose job it was. If the holder cannot
+        sign in, use the user's session. A node of release 0.2.0 forbids that for tenants, who then get nothing."""
         try:
             async with self.acting(folder) as (_, api):
                 has_jobs = bool((await api.ask(monitoring.listing, monitoring.Newest())).jobs)
@@ -183,7 +182,7 @@ class Holding:
         return await self._sent_all(folder, api, self._draw_verifier.identity.node_id)
 
     async def emptied(self, folder: HolderFolder, to: NodeId) -> int:
-        """Sends all that a holder has, and returns the amount."""
+        """Transfer a holder's whole balance to `to`, and return the amount."""
         async with self.acting(folder) as (_, api):
             return await self._sent_all(folder, api, to)
 
@@ -193,14 +192,14 @@ class Holding:
             network, until = self._draw_verifier.network, Millis(now_ms() + VALID_MS)
             move = TransferCredits(network, to, MicroCredits(left), until, self._draw(KEY_BYTES))
             if (await api.ask(endpoints.move, signed_order(identity, network, move, self._draw))).balance_micro:
-                return left  # the first answer came from a validator that was behind
+                return left  # money remains, so the first balance came from a lagging validator
         folder.mark("closed")
         return left
 
 
 def folder_of_job(user: Path, beginning: str | None) -> Path | None:
-    """The folder of the holder that has sent this job. For None: that of the newest job from this machine, if a holder
-    sent it. Only files are read, because a question to the node would link job and name."""
+    """Return the directory of the holder that submitted the job with this id prefix (None: the newest job), if any.
+    Only local files are read, because a request to the node would link the job to the user."""
     jobs = [job for papers in ("tickets", "notes") for job in (user / papers).glob("*/names/[0-9a-f]*")]
     if beginning is None:
         named = user / "names"

@@ -1,4 +1,4 @@
-"""Counts the notes and tickets that would be lost with some folders of keys. It asks no node."""
+"""Counts the notes and tickets that would be lost if some key directories were deleted. It works offline."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.products.anonymity.client.tickets.wallet import TicketFolder
 
 
 def unspent_in(users: Sequence[Path]) -> list[str]:
-    """Phrases for notes, tickets and their change, if there are any."""
+    """Return a description of each kind of unspent notes, tickets and change in these users' directories."""
     phrases = []
     for kind in (NoteFolder, TicketFolder):
         paths = {key.parent for user in users for key in user.glob(f"{kind.paper}s/*/*.key")}
@@ -30,7 +30,7 @@ def unspent_in(users: Sequence[Path]) -> list[str]:
 
 
 def _unspent_micro(folder: NoteFolder | TicketFolder) -> int | None:
-    """None if it is spent, or was never paid. A file that cannot be read may still be mended, so it counts."""
+    """Return the value, or None if it is spent or was never paid. A damaged file may be repaired, so it gives 0."""
     if folder.is_used or folder.has("closed") or (folder.has("refused") and not folder.has("seen")):
         return None
     try:

@@ -1,2 +1,2 @@
-"""Notes as their owner has them: `files` has the secrets, `trees` reads the pool, `client` adds and spends
-them and finds those made from earnings, and `views` shows them."""
+"""Client code for notes: `files` stores their secrets, `trees` reads the pool, `client` adds and spends notes and finds
+those made from earnings, and `views` describes them."""

@@ -1,5 +1,4 @@
-"""Adds notes to the pool, and spends them (docs/guides/privacy/notes.md). Each step can be repeated after an
-interruption."""
+"""Adds notes to the pool and spends them (docs/guides/privacy/notes.md). Any interrupted step can be retried."""
 
 from __future__ import annotations
 
@@ -92,7 +91,7 @@ class Notes:
         return tuple([view_of(folder, tree) async for folder, tree in self._with_trees(folders)])
 
     async def _new_views(self, folders: Sequence[NoteFolder]) -> tuple[OwnNoteView, ...]:
-        """Some validators may be behind those that have acknowledged a note."""
+        """Return the views of new notes, retrying while a lagging validator still reports one as waiting."""
         for _ in range(LAG_TRIES):
             views = await self._views(folders)
             if all(view.state != "waiting" for view in views):
@@ -152,7 +151,7 @@ class Notes:
         Raises:
             PolicyRefused: The job was anonymous, and this request would link it to you.
         """
-        if folder_of_job(self._keyring.folder, job):  # before the node hears your name together with this job
+        if folder_of_job(self._keyring.folder, job):  # check before the node sees the user together with this job
             said = "this job was paid anonymously, and requesting a note for its result would link it to you"
             raise errors.PolicyRefused(said, field="result", fix="run the job under your name")
         body = (await self._api.ask(endpoints.receipt, endpoints.JobName(job))).job.body
@@ -266,8 +265,9 @@ class Notes:
             return NoteReceipt(self._draw_verifier.genesis, await self._given(folder, tree, receiver))
 
     async def _receiver(self, to: str, tree: LoadedTree) -> NodeId:
-        """A question in the owner's session would tell the node who is about to pay this receiver. Without a session,
-        an honest node does not answer, and a dishonest one can name itself."""
+        """Resolve the receiver's id. At a node with sessions, refuse a name: a lookup in the owner's session would
+        reveal the payer, and without a session an honest node does not respond while a dishonest one can name
+        itself."""
         if self._api.signs_in and is_name(to):
             require_crowd(tree)
             said, fix = (
@@ -317,9 +317,9 @@ class Notes:
         return None
 
     async def _taken(self, folder: NoteFolder, tree: LoadedTree) -> TakenHolder | None:
-        """Another process may have named a receiver while the tree was loaded."""
+        """Lock and redeem a note. Return None if it is unusable, as when another process has begun to spend it."""
         if folder.has("redeemed") and folder.holder.node != tree.page.node:
-            return None  # only a former node of the user lets this identity in
+            return None  # only the user's previous node admits this identity
         if release := folder.locked():
             with contextlib.ExitStack() as unless_taken:
                 unless_taken.callback(release)
@@ -333,7 +333,7 @@ class Notes:
         return [folder for folder in unused if _amount(folder) >= max(1, least_micro)]
 
     async def _redeemed(self, folder: NoteFolder, tree: LoadedTree) -> bool:
-        """False if the note is not in its tree. A node that would not let it in never sees its nullifier."""
+        """Redeem a note, or return False if it is not in the tree. Only a node that admits notes sees the nullifier."""
         note = folder.note
         if note.leaf not in tree.leaves:
             return False
@@ -364,7 +364,7 @@ class Notes:
         return NoteSpending(spend, registration, solution or 0)
 
     async def _sent(self, folder: NoteFolder, tree: LoadedTree, asked: NoteSpending) -> RecordProof:
-        """Only the ledger's proof counts. It shows who has got the note, also if that was somebody else."""
+        """Submit a spend, and record its outcome from the ledger's proof, which may show an earlier receiver."""
         async with self._api.apart() as nameless:
             proof = await nameless.ask(note_endpoints.spend_note, asked)
         spent = verify_recorded_event(self._draw_verifier.genesis, proof, NoteSpent)
@@ -416,7 +416,7 @@ class BlockingNotes(Blocking[Notes]):
 
 
 def spend_of(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace, receiver: NodeId, seed: bytes) -> SpendNote:
-    """Raises BadCommitment if the leaves are not those of the proven root."""
+    """Build the transaction that spends a note. Raise BadCommitment if the leaves do not match the proven root."""
     system, newest = notes.system_of(genesis), tree.newest
     nullifier = proven_nullifier(genesis, tree, place)
     proof = notes.prove_spend(system, place, notes.spend_context(newest.network, newest.kind, receiver), seed)
@@ -452,22 +452,20 @@ def _amount(folder: NoteFolder) -> int:
     return folder.note.kind.amount_micro
 
 
-# Finds the notes that the ledger has made from a provider's earnings (docs/spec/notes.md). Their secret is derived
-# from the provider's identity, so every backup has it, however old.
+# The functions below find the notes that the ledger has made from a provider's earnings (docs/spec/notes.md). Their
+# secret is derived from the provider's identity, so every backup can recover them, however old it is.
 
 
 def derive_payout_secret(identity: Identity, network: Digest, kind: NoteKind) -> bytes:
-    """Return the secret of all payouts in one tree. With one secret for two trees, notes at the same position would
-    have the same nullifier, which would reveal their owner.
-    """
+    """Return the secret of all payouts in one tree. If two trees shared a secret, notes at the same position would have
+    the same nullifier, which would reveal their owner."""
     return digest("payout note", identity.seed_for("payout notes"), network, value_digest(kind))
 
 
 def save_payout_notes(keyring: Keyring, identity: Identity, genesis: Genesis, tree: LoadedTree, suite: Suite) -> None:
-    """Give each payout of `identity` in `tree` a folder, unless it has one. Raise BadCommitment if the leaves are not
-    those of the proven root.
+    """Create a directory for each new payout of `identity` in `tree`. Raise BadCommitment for invalid leaves.
 
-    A note is dated when it is found, so that it never seems older, and so better hidden, than it is.
+    A note is dated when it is found, so that it never seems older, and thus better hidden, than it is.
     """
     kind = tree.newest.kind
     secret = derive_payout_secret(identity, value_digest(genesis), kind)

@@ -1,11 +1,12 @@
-"""The files of notes. `products/anonymity/client/one_time_identities.py` has those that they share with tickets.
+"""The files in a note's directory, client/notes/<name>/, besides those in `../one_time_identities.py`.
 
-client/notes/<name>/note.key   the secret. It is on disk before the note is sent, and no answer of a node deletes it
-                    refused    the node has said that the ledger refused the note
-                    seen       a proven root has had the note, so every later tree must have it
-                    named      a spend to somebody with a name has begun, so the note can hide no job any more
-                    node       the node that has let its fresh identity in
-client/notes/payouts           earnings may have gone into notes that have no folder yet
+    note.key   the secret, which is saved before the note is sent and never deleted because of a node's response
+    refused    the node reported that the ledger refused the note
+    seen       a proven root has included the note, so every later tree must include it
+    named      a spend to a known account has begun, so the note can no longer pay for an anonymous job
+    node       the node that admitted the note's one-time identity
+
+The file client/notes/payouts records that earnings may have gone into notes that have no directory yet.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ PAYOUTS_MARK = f"{FOLDER}/payouts"
 
 
 class OwnNote(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The payouts of a provider share secret and leaf, so each has its `position` in the tree."""
+    """A stored note. The payouts of a provider share their secret and leaf, so each also has its `position`."""
 
     kind: NoteKind
     suite: Suite
@@ -73,12 +74,12 @@ class NoteFolder(HolderFolder):
 
 
 def mark_payouts(keyring: Keyring) -> None:
-    """Record that this keyring may own notes that have no folder, so that a purge asks first."""
+    """Record that this keyring may own notes that have no directory, so that a purge asks for confirmation."""
     with contextlib.suppress(PolicyRefused):  # it is marked already
         write_secret(keyring.folder / PAYOUTS_MARK, b"0\n")
 
 
 def note_folders(keyring: Keyring) -> list[NoteFolder]:
-    """The oldest first."""
+    """Return the directories of the keyring's notes, oldest first."""
     found = (NoteFolder(path.parent) for path in sorted((keyring.folder / FOLDER).glob("*/note.key")))
     return sorted(found, key=lambda folder: folder.note.added_ms)

@@ -1,5 +1,4 @@
-"""Loads the tree of one kind of notes. It asks without a name, and for all leaves, so the node does not learn
-which one matters."""
+"""Loads the Merkle tree of one kind of notes, anonymously and in full, so the node cannot tell which leaf matters."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ LAG_TRIES, LAG_WAIT_S = 10, 0.2
 
 
 class LoadedTree(NamedTuple):
-    """`newest` is proven. The `leaves` are the node's word until a path from one of them leads to its root."""
+    """A loaded tree. `newest` is proven, but `leaves` is unverified until a leaf's path leads to its root."""
 
     page: NotePage
     newest: NoteAdded
@@ -34,8 +33,8 @@ class LoadedTree(NamedTuple):
 
 
 async def tree_with(named: ApiClient, genesis: Genesis, kind: NoteKind, own: Sequence[NoteFolder]) -> LoadedTree:
-    """The tree with all `own` notes that it has ever had. A node that could hide those of one owner would know whose
-    job comes with a ticket instead. An honest node lacks some only while a validator is behind."""
+    """Load a tree and check that it has all `own` notes that were ever seen in it. A node that hid one owner's notes
+    would recognize that owner paying by ticket instead. Retry, because a validator may be lagging."""
     for _ in range(LAG_TRIES):
         tree = await loaded_tree(named, genesis, kind)
         leaves = set(tree.leaves)
@@ -46,7 +45,7 @@ async def tree_with(named: ApiClient, genesis: Genesis, kind: NoteKind, own: Seq
     else:
         raise false_tree()
     if new := [folder for folder in own if not folder.has("seen") and folder.note.leaf in leaves]:
-        note = new[0].note  # one path checks all leaves; without it, a lie would shut out every honest node
+        note = new[0].note  # one path verifies all leaves; a false "seen" would reject every honest node
         place = notes.NotePlace(note.secret, note.find_position(tree.leaves), tree.leaves)
         await asyncio.to_thread(proven_nullifier, genesis, tree, place)
         for folder in new:
@@ -55,7 +54,7 @@ async def tree_with(named: ApiClient, genesis: Genesis, kind: NoteKind, own: Seq
 
 
 def proven_nullifier(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace) -> bytes:
-    """Raises BadCommitment if the leaves are not those of the proven root."""
+    """Return a note's nullifier. Raise BadCommitment if the leaves do not match the proven root."""
     if not all(map(notes.is_note_digest, place.leaves)):
         raise false_tree()
     root, nullifier = notes.root_and_nullifier(notes.system_of(genesis), place)

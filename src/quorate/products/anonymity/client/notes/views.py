@@ -1,4 +1,4 @@
-"""What the owner of a note is told about it."""
+"""The description of a note that its owner sees."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ NoteState = Literal["waiting", "unpaid", "ready", "named", "redeemed", "used", "
 
 
 class OwnNoteView(msgspec.Struct, frozen=True):
-    """A note of money, or of a result of `program`. It hides among so many `notes` of so many `accounts`, and `hides`
-    says whether these are enough."""
+    """A note of money, or of a result of `program`. Its anonymity set has `notes` notes from `accounts` accounts, and
+    `hides` is whether that is large enough."""
 
     name: str
     state: NoteState

@@ -1,1 +1,1 @@
-"""Tickets as their owner has them: `wallet` has the files, and `client` buys, redeems and gives back."""
+"""Client code for tickets: `wallet` stores them, and `client` buys, redeems and refunds them."""

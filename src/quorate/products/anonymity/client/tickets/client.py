@@ -1,7 +1,5 @@
-"""Buys tickets, redeems them, and gives them back (docs/guides/privacy/anonymous.md).
-
-Each step is on disk before it is sent, and can be repeated.
-"""
+"""Buys, redeems and refunds tickets (docs/guides/privacy/anonymous.md). Each step is saved before it is sent, so it can
+be retried."""
 
 from __future__ import annotations
 
@@ -153,8 +151,8 @@ class Tickets:
     async def _finish_all(self) -> Sequence[TicketFolder]:
         finished = []
         for folder in self._in("unsigned"):
-            # A quota leaves the order for later. A key is missing if another process was faster.
-            # The ledger pays back an order that a former node of the user has not signed.
+            # After QuotaReached the order stays for later. MissingKey means that another process finished it first. The
+            # ledger refunds an order that the user's previous node has not signed.
             with contextlib.suppress(*_NOT_PAID, errors.QuotaReached, errors.MissingKey, *_OF_ANOTHER_NODE):
                 finished.append(await self._finish(folder))
         return finished
@@ -163,7 +161,7 @@ class Tickets:
         return [folder for folder in self.wallet.all() if folder.state(now_ms()) in states]
 
     def _as(self, name: str) -> contextlib.AbstractAsyncContextManager[tuple[Identity, ApiClient]]:
-        """The keys and the API client of the ticket with this name, or the user's own."""
+        """Return a context with the identity and API client of the ticket `name`, or the user's own for ""."""
         return self.holding.acting(self.wallet.folder(name) if name else None)
 
     # Redeeming
@@ -237,15 +235,15 @@ class Tickets:
             if is_sold_here:
                 async with self._api.apart() as nameless:
                     await nameless.ask(endpoints.redeem_ticket, asked)
-            else:  # only for a refund, which names the owner anyway
+            else:  # only for a refund, which identifies the owner anyway
                 await self._api.ask(endpoints.return_ticket, asked)
         except errors.TicketSpent:
-            if not was_interrupted:  # a copy of this file has paid another job
+            if not was_interrupted:  # a copy of this file has paid for another job
                 folder.mark("closed")
                 raise
         folder.mark("redeemed", buyers)
 
-    # What is left
+    # Refunds and change
 
     async def refund(self) -> int:
         """Return all tickets that have not paid for a job to your account.
