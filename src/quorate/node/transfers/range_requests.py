@@ -37,30 +37,30 @@ class DownloadPlaces:
     @asynccontextmanager
     async def of(self, peer: NodeId) -> AsyncIterator[None]:
         """Wait for a slot for `peer`, and hold it for the duration of the context."""
-        called = asyncio.get_running_loop().create_future()
-        self._waiting.setdefault(peer, deque()).append(called)
-        self._call()
+        granted = asyncio.get_running_loop().create_future()
+        self._waiting.setdefault(peer, deque()).append(granted)
+        self._grant_free_places()
         try:
-            await called
+            await granted
             yield
         finally:
-            if called.done() and not called.cancelled():
+            if granted.done() and not granted.cancelled():
                 self._free += 1
                 self._held[peer] -= 1
                 if peer in self._waiting:  # move the peer to the end of the queue
                     self._waiting[peer] = self._waiting.pop(peer)
-            self._call()
+            self._grant_free_places()
 
-    def _call(self) -> None:
-        for peer, line in list(self._waiting.items()):
-            while line and line[0].cancelled():
-                line.popleft()
-            called = line and self._free > self._held[peer]
-            if called:
+    def _grant_free_places(self) -> None:
+        for peer, queue in list(self._waiting.items()):
+            while queue and queue[0].cancelled():
+                queue.popleft()
+            granted = queue and self._free > self._held[peer]
+            if granted:
                 self._free -= 1
                 self._held[peer] += 1
-                line.popleft().set_result(None)
-            if not line:
+                queue.popleft().set_result(None)
+            if not queue:
                 del self._waiting[peer]
 
 
@@ -79,9 +79,9 @@ class PeerRanges:
         """Call `Transport.fetch` with a timeout that suits the peer, and record the duration."""
         now = asyncio.get_running_loop().time
         began, known_s = now(), self.took_s.get(peer, 0.0)
-        patience_s = min(PATIENCE_S_MAX, max(PATIENCE_S_MIN, 3 * known_s))
+        timeout_s = min(PATIENCE_S_MAX, max(PATIENCE_S_MIN, 3 * known_s))
         try:
-            part = await self._transport.fetch(peer, digest, offset, size, Millis(int(1000 * patience_s)))
+            part = await self._transport.fetch(peer, digest, offset, size, Millis(int(1000 * timeout_s)))
         except QuorateError:
             self.took_s[peer] = max(known_s, FAST_S, now() - began)
             raise

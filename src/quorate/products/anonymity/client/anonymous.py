@@ -62,16 +62,16 @@ class AnonymousClient(Client):
         return {"anonymous": {"buyers": self.buyers, "bought_ms": self.bought_ms}}
 
     async def fit(self, draft: Draft) -> Fitted:
-        return await super().fit(self._nameless(draft))
+        return await super().fit(self._anonymize(draft))
 
     async def submit(self, draft: Draft, key: str = "") -> str:
         require_nameless(draft, key)
-        return await super().submit(self._nameless(draft))
+        return await super().submit(self._anonymize(draft))
 
     async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
-        return await super().submit_many([self._nameless(draft) for draft in drafts])
+        return await super().submit_many([self._anonymize(draft) for draft in drafts])
 
-    def _nameless(self, draft: Draft) -> Draft:
+    def _anonymize(self, draft: Draft) -> Draft:
         """Adapt a draft for anonymous use. It always gets a local `name`, whose file records the job in the wallet."""
         require_nameless(draft)
         budget_micro = MicroCredits(min(draft.budget_micro, max(1, self.amount_micro - self.genesis.bond_micro)))

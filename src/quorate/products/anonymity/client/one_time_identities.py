@@ -147,8 +147,8 @@ class Holding:
             return None, 0
         *others, newest = settled
         async with self.acting(newest) as (identity, api):
-            had = await _balance_micro(identity, api)  # read first, as a lagging validator may miss transfers
-        return newest, had + sum([await self.emptied(folder, identity.node_id) for folder in others])
+            balance = await _balance_micro(identity, api)  # read first, as a lagging validator may miss transfers
+        return newest, balance + sum([await self.emptied(folder, identity.node_id) for folder in others])
 
     async def _is_settled(self, folder: HolderFolder) -> bool:
         try:
@@ -169,24 +169,24 @@ class Holding:
         try:
             async with self.acting(folder) as (_, api):
                 has_jobs = bool((await api.ask(monitoring.listing, monitoring.Newest())).jobs)
-                return await self._unless_used(folder, api, has_jobs)
+                return await self._refund_if_unused(folder, api, has_jobs)
         except _LOCKED_OUT:
             with contextlib.suppress(errors.NotAllowed):
-                return await self._unless_used(folder, self._api, has_jobs=False)
+                return await self._refund_if_unused(folder, self._api, has_jobs=False)
         return 0
 
-    async def _unless_used(self, folder: HolderFolder, api: ApiClient, has_jobs: bool) -> int:
+    async def _refund_if_unused(self, folder: HolderFolder, api: ApiClient, has_jobs: bool) -> int:
         if has_jobs or 0 < await _balance_micro(folder.holder.identity, api) < folder.holder.amount_micro:
             folder.mark("used")
             return 0
-        return await self._sent_all(folder, api, self._draw_verifier.identity.node_id)
+        return await self._transfer_all(folder, api, self._draw_verifier.identity.node_id)
 
     async def emptied(self, folder: HolderFolder, to: NodeId) -> int:
         """Transfer a holder's whole balance to `to`, and return the amount."""
         async with self.acting(folder) as (_, api):
-            return await self._sent_all(folder, api, to)
+            return await self._transfer_all(folder, api, to)
 
-    async def _sent_all(self, folder: HolderFolder, api: ApiClient, to: NodeId) -> int:
+    async def _transfer_all(self, folder: HolderFolder, api: ApiClient, to: NodeId) -> int:
         identity = folder.holder.identity
         if left := await _balance_micro(identity, api):
             network, until = self._draw_verifier.network, Millis(now_ms() + VALID_MS)
@@ -197,15 +197,15 @@ class Holding:
         return left
 
 
-def folder_of_job(user: Path, beginning: str | None) -> Path | None:
+def folder_of_job(user: Path, prefix: str | None) -> Path | None:
     """Return the directory of the holder that submitted the job with this id prefix (None: the newest job), if any.
     Only local files are read, because a request to the node would link the job to the user."""
     jobs = [job for papers in ("tickets", "notes") for job in (user / papers).glob("*/names/[0-9a-f]*")]
-    if beginning is None:
+    if prefix is None:
         named = user / "names"
         jobs = [job for job in jobs if not named.exists() or job.stat().st_mtime_ns > named.stat().st_mtime_ns]
     else:
-        jobs = [job for job in jobs if beginning.strip() and job.name.startswith(beginning.strip().lower())]
+        jobs = [job for job in jobs if prefix.strip() and job.name.startswith(prefix.strip().lower())]
     newest = max(jobs, key=lambda job: job.stat().st_mtime_ns, default=None)
     return newest.parent.parent if newest else None
 

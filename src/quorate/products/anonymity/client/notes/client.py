@@ -130,12 +130,12 @@ class Notes:
         free = (await self._api.ask(endpoints.account, self._own_name)).balance_micro
         price = amount_micro + NOTE_FEE_MICRO
         if free < count * price:
-            said, limit = (
+            message, limit = (
                 f"the notes cost {in_credits(count * price)} with fees, which is more than your available balance",
                 f"{in_credits(free)}",
             )
             fix = f"add at most {free // price} of these notes" if free >= price else "get more credits first"
-            raise errors.TooFewCredits(said, field="count", limit=limit, fix=fix)
+            raise errors.TooFewCredits(message, field="count", limit=limit, fix=fix)
         return await self._new_views([await self._added(_money(amount_micro)) for _ in range(count)])
 
     @property
@@ -152,8 +152,8 @@ class Notes:
             PolicyRefused: The job was anonymous, and this request would link it to you.
         """
         if folder_of_job(self._keyring.folder, job):  # check before the node sees the user together with this job
-            said = "this job was paid anonymously, and requesting a note for its result would link it to you"
-            raise errors.PolicyRefused(said, field="result", fix="run the job under your name")
+            message = "this job was paid anonymously, and requesting a note for its result would link it to you"
+            raise errors.PolicyRefused(message, field="result", fix="run the job under your name")
         body = (await self._api.ask(endpoints.receipt, endpoints.JobName(job))).job.body
         kind = NoteKind(MicroCredits(0), decode(body, Job).core.program.digest)
         return (await self._new_views([await self._added(kind, job=body)]))[0]
@@ -246,7 +246,7 @@ class Notes:
         Raises:
             NoCrowd: Too few notes of this kind exist to hide yours among them.
         """
-        folder = self._named(name)
+        folder = self._find_by_name(name)
         tree = await self._tree(folder.note.kind)
         receiver = await self._receiver(to, tree)
         if receiver != self._draw_verifier.identity.node_id:
@@ -256,13 +256,15 @@ class Notes:
             if release := folder.locked():
                 held.callback(release)
             if folder.has("redeemed") or not (release or folder.has("closed")):
-                said = (
+                message = (
                     "this note has already paid for an anonymous job"
                     if folder.is_used
                     else "this note is reserved for your next anonymous job"
                 )
-                raise errors.TicketSpent(said, field="note", fix="choose a note that quorate note list shows as ready")
-            return NoteReceipt(self._draw_verifier.genesis, await self._given(folder, tree, receiver))
+                raise errors.TicketSpent(
+                    message, field="note", fix="choose a note that quorate note list shows as ready"
+                )
+            return NoteReceipt(self._draw_verifier.genesis, await self._spend_to(folder, tree, receiver))
 
     async def _receiver(self, to: str, tree: LoadedTree) -> NodeId:
         """Resolve the receiver's id. At a node with sessions, refuse a name: a lookup in the owner's session would
@@ -270,24 +272,24 @@ class Notes:
         itself."""
         if self._api.signs_in and is_name(to):
             require_crowd(tree)
-            said, fix = (
+            message, fix = (
                 "the receiver is given by name, and looking it up would show the node who pays",
                 "pass the receiver's full id",
             )
-            raise errors.InvalidField(said, field="to", limit="64 hex digits", fix=fix)
+            raise errors.InvalidField(message, field="to", limit="64 hex digits", fix=fix)
         return await account_named(self._api, to)
 
-    def _named(self, name: str) -> NoteFolder:
+    def _find_by_name(self, name: str) -> NoteFolder:
         found = [folder for folder in note_folders(self._keyring) if name and folder.name.startswith(name)]
         if len(found) != 1:
-            said = f"{len(found)} of your notes begin with {name[:40]!a}, but exactly one must match"
-            raise errors.NoTicket(said, field="note", fix="pass a name from quorate note list")
+            message = f"{len(found)} of your notes begin with {name[:40]!a}, but exactly one must match"
+            raise errors.NoTicket(message, field="note", fix="pass a name from quorate note list")
         return found[0]
 
-    async def _given(self, folder: NoteFolder, tree: LoadedTree, receiver: NodeId) -> RecordProof:
-        asked = await self._spending(folder.note, tree, receiver, None)
+    async def _spend_to(self, folder: NoteFolder, tree: LoadedTree, receiver: NodeId) -> RecordProof:
+        request = await self._spending(folder.note, tree, receiver, None)
         folder.mark("named")
-        return await self._sent(folder, tree, asked)
+        return await self._send_spend(folder, tree, request)
 
     async def take(self, least_micro: int = 0) -> TakenHolder | None:
         """Spend a note to fund a new anonymous identity. `quorate.connect(anonymous=True)` does this for you.
@@ -310,8 +312,8 @@ class Notes:
             try:
                 if taken := await self._taken(folder, tree):
                     return taken
-            except (errors.NoCrowd, errors.PolicyRefused) as fault:
-                refusal = refusal or fault
+            except (errors.NoCrowd, errors.PolicyRefused) as error:
+                refusal = refusal or error
         if refusal:
             raise refusal
         return None
@@ -323,7 +325,7 @@ class Notes:
         if release := folder.locked():
             with contextlib.ExitStack() as unless_taken:
                 unless_taken.callback(release)
-                if not folder.has("named") and (folder.has("redeemed") or await self._redeemed(folder, tree)):
+                if not folder.has("named") and (folder.has("redeemed") or await self._redeem(folder, tree)):
                     unless_taken.pop_all()
                     return TakenHolder(folder, release)
         return None
@@ -332,7 +334,7 @@ class Notes:
         unused = (one for one in note_folders(self._keyring) if not one.has("closed") and not one.is_used)
         return [folder for folder in unused if _amount(folder) >= max(1, least_micro)]
 
-    async def _redeemed(self, folder: NoteFolder, tree: LoadedTree) -> bool:
+    async def _redeem(self, folder: NoteFolder, tree: LoadedTree) -> bool:
         """Redeem a note, or return False if it is not in the tree. Only a node that admits notes sees the nullifier."""
         note = folder.note
         if note.leaf not in tree.leaves:
@@ -342,8 +344,8 @@ class Notes:
             fix = "ask the node's owner to run quorate ticket terms --notes"
             raise errors.PolicyRefused("this node does not admit users who pay with a note", field="anonymous", fix=fix)
         registration = own_registration(note.identity, self._draw_verifier.network, self._draw)
-        asked = await self._spending(note, tree, note.identity.node_id, registration)
-        await self._sent(folder, tree, asked)
+        request = await self._spending(note, tree, note.identity.node_id, registration)
+        await self._send_spend(folder, tree, request)
         return True
 
     async def _spending(
@@ -363,21 +365,21 @@ class Notes:
         solution = await asyncio.to_thread(search, puzzle, NodeId(value_digest(spend)), range(AMOUNT_MAX), bits)
         return NoteSpending(spend, registration, solution or 0)
 
-    async def _sent(self, folder: NoteFolder, tree: LoadedTree, asked: NoteSpending) -> RecordProof:
+    async def _send_spend(self, folder: NoteFolder, tree: LoadedTree, request: NoteSpending) -> RecordProof:
         """Submit a spend, and record its outcome from the ledger's proof, which may show an earlier receiver."""
-        async with self._api.apart() as nameless:
-            proof = await nameless.ask(note_endpoints.spend_note, asked)
+        async with self._api.apart() as anonymous_api:
+            proof = await anonymous_api.ask(note_endpoints.spend_note, request)
         spent = verify_recorded_event(self._draw_verifier.genesis, proof, NoteSpent)
-        if (spent.kind, spent.nullifier) != (asked.spend.kind, asked.spend.nullifier):
+        if (spent.kind, spent.nullifier) != (request.spend.kind, request.spend.nullifier):
             raise false_tree()
         if spent.receiver == folder.note.identity.node_id:
             folder.mark_redeemed(tree.page.node, spent.accounts)
         else:
             folder.mark("closed")
-        if spent.receiver == asked.spend.receiver:
+        if spent.receiver == request.spend.receiver:
             return proof
-        said = f"the note was already spent, to {spent.receiver.hex()[:16]}"
-        raise errors.TicketSpent(said, field="note", fix="use another note from quorate note list")
+        message = f"the note was already spent, to {spent.receiver.hex()[:16]}"
+        raise errors.TicketSpent(message, field="note", fix="use another note from quorate note list")
 
     async def refund(self) -> int:
         """Return all unspent notes of credits to your account.
@@ -391,13 +393,13 @@ class Notes:
             if release := folder.locked():
                 with contextlib.ExitStack() as held:
                     held.callback(release)
-                    total += await self._taken_back(folder, tree, own)
+                    total += await self._refund_note(folder, tree, own)
         return total
 
-    async def _taken_back(self, folder: NoteFolder, tree: LoadedTree, own: NodeId) -> int:
+    async def _refund_note(self, folder: NoteFolder, tree: LoadedTree, own: NodeId) -> int:
         if not folder.has("redeemed"):
             with contextlib.suppress(errors.TicketSpent, errors.NoTicket):
-                await self._given(folder, tree, own)
+                await self._spend_to(folder, tree, own)
                 return _amount(folder)
         return await self._holding.given_back(folder) if folder.has("redeemed") else 0
 
@@ -427,9 +429,9 @@ def require_crowd(tree: LoadedTree) -> None:
     if not tree.hides:
         size, accounts = tree.newest.size, tree.newest.accounts
         crowd = f"{size} note{'s' if size != 1 else ''} of {accounts} account{'s' if accounts != 1 else ''}"
-        said = f"the note's anonymity set has only {crowd}, which is too small to hide you"
+        message = f"the note's anonymity set has only {crowd}, which is too small to hide you"
         limit = f"{CROWD_NOTES_MIN} notes of {CROWD_ACCOUNTS_MIN} accounts"
-        raise errors.NoCrowd(said, field="note", limit=limit, fix="wait until others have added such notes")
+        raise errors.NoCrowd(message, field="note", limit=limit, fix="wait until others have added such notes")
 
 
 def _require_amount(amount_micro: int) -> None:

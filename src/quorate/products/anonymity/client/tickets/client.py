@@ -86,8 +86,8 @@ class Tickets:
 
     async def _sales(self) -> tuple[TicketSales, dict[TicketKey, TicketsSold]]:
         async with self._api.apart() as nameless:
-            answer = await nameless.ask(endpoints.ticket_sales, None)
-        return answer, {one.key: one for one in self._draw_verifier.sales(answer)}
+            response = await nameless.ask(endpoints.ticket_sales, None)
+        return response, {one.key: one for one in self._draw_verifier.sales(response)}
 
     # Buying
 
@@ -114,9 +114,9 @@ class Tickets:
     async def _buy(self, count: int, amount_micro: int, payer: str) -> Sequence[TicketFolder]:
         if not count:
             return []
-        async with self._as(payer) as (_, api):
-            answer = await api.ask(endpoints.open_ticket_sale, TicketAmount(amount_micro))
-        keys = [one.key for one in self._draw_verifier.sales(answer) if one.key.amount_micro == amount_micro]
+        async with self._act_as(payer) as (_, api):
+            response = await api.ask(endpoints.open_ticket_sale, TicketAmount(amount_micro))
+        keys = [one.key for one in self._draw_verifier.sales(response) if one.key.amount_micro == amount_micro]
         if not keys:
             raise errors.UnknownTicketKey(
                 "the node has no ticket key on the ledger, and needs one to sign anonymous payment tickets",
@@ -137,7 +137,7 @@ class Tickets:
 
     async def _finish(self, folder: TicketFolder) -> TicketFolder:
         ticket, purchase, inverse, payer = msgspec.structs.astuple(folder.order)
-        async with self._as(payer) as (identity, api):
+        async with self._act_as(payer) as (identity, api):
             order = signed_order(identity, purchase.network, purchase, self._draw)
             try:
                 signed = await api.ask(endpoints.buy_ticket, order)
@@ -150,17 +150,17 @@ class Tickets:
 
     async def _finish_all(self) -> Sequence[TicketFolder]:
         finished = []
-        for folder in self._in("unsigned"):
+        for folder in self._list_in_state("unsigned"):
             # After QuotaReached the order stays for later. MissingKey means that another process finished it first. The
             # ledger refunds an order that the user's previous node has not signed.
             with contextlib.suppress(*_NOT_PAID, errors.QuotaReached, errors.MissingKey, *_OF_ANOTHER_NODE):
                 finished.append(await self._finish(folder))
         return finished
 
-    def _in(self, *states: TicketState) -> Sequence[TicketFolder]:
+    def _list_in_state(self, *states: TicketState) -> Sequence[TicketFolder]:
         return [folder for folder in self.wallet.all() if folder.state(now_ms()) in states]
 
-    def _as(self, name: str) -> contextlib.AbstractAsyncContextManager[tuple[Identity, ApiClient]]:
+    def _act_as(self, name: str) -> contextlib.AbstractAsyncContextManager[tuple[Identity, ApiClient]]:
         """Return a context with the identity and API client of the ticket `name`, or the user's own for ""."""
         return self.holding.acting(self.wallet.folder(name) if name else None)
 
@@ -189,18 +189,18 @@ class Tickets:
                 limit=limit,
                 fix="lower --budget",
             )
-        answer, sales = await self._sales()
-        if taken := await self._take(amount, answer, sales):
+        response, sales = await self._sales()
+        if taken := await self._take(amount, response, sales):
             return taken
         selling = [one for one in sales.values() if one.key.amount_micro == amount][-1:]
         own = {folder.ticket.key for folder in self.wallet.all()}
         if not any(one.buyers - (one.key in own) >= BUYERS_MIN - 1 for one in selling):
-            said = (
+            message = (
                 f"no other account has recently bought tickets of {in_credits(amount)} at this node, so a ticket "
                 "would not hide you"
             )
             fix = "use a node that others use too; each of you first runs: quorate ticket buy"
-            raise errors.NoCrowd(said, field="anonymous", limit=f"{BUYERS_MIN} buyers", fix=fix)
+            raise errors.NoCrowd(message, field="anonymous", limit=f"{BUYERS_MIN} buyers", fix=fix)
         if buy:
             _ = await self._finish_all() or await self._buy(1, amount, "")
             if taken := await self._take(amount, *await self._sales()):
@@ -211,32 +211,36 @@ class Tickets:
             fix=f"run quorate ticket buy --amount {amount}",
         )
 
-    async def _take(self, amount: int, answer: TicketSales, sales: dict[TicketKey, TicketsSold]) -> TakenHolder | None:
-        sold_here = (folder for folder in self._in("redeemed", "ready") if folder.ticket.key.issuer == answer.issuer)
+    async def _take(
+        self, amount: int, response: TicketSales, sales: dict[TicketKey, TicketsSold]
+    ) -> TakenHolder | None:
+        sold_here = (
+            folder for folder in self._list_in_state("redeemed", "ready") if folder.ticket.key.issuer == response.issuer
+        )
         usable = (folder for folder in sold_here if folder.ticket.key.amount_micro >= amount)
         for folder in sorted(usable, key=lambda one: (not one.has("redeemed"), one.ticket.key.amount_micro)):
             if (buyers := _view(folder, sales).buyers) >= BUYERS_MIN and (release := folder.locked()):
                 try:
-                    await self._redeem(folder, answer, buyers)
+                    await self._redeem(folder, response, buyers)
                 except BaseException:
                     release()
                     raise
                 return TakenHolder(folder, release)
         return None
 
-    async def _redeem(self, folder: TicketFolder, answer: TicketSales, buyers: int) -> None:
+    async def _redeem(self, folder: TicketFolder, response: TicketSales, buyers: int) -> None:
         if folder.has("redeemed"):
             return
-        is_sold_here = folder.ticket.key.issuer == answer.issuer
-        asked = await asyncio.to_thread(redemption_of, folder.ticket, answer.puzzle_bits * is_sold_here, self._draw)
+        is_sold_here = folder.ticket.key.issuer == response.issuer
+        request = await asyncio.to_thread(redemption_of, folder.ticket, response.puzzle_bits * is_sold_here, self._draw)
         was_interrupted = folder.has("shown")
         folder.mark("shown")
         try:
             if is_sold_here:
                 async with self._api.apart() as nameless:
-                    await nameless.ask(endpoints.redeem_ticket, asked)
+                    await nameless.ask(endpoints.redeem_ticket, request)
             else:  # only for a refund, which identifies the owner anyway
-                await self._api.ask(endpoints.return_ticket, asked)
+                await self._api.ask(endpoints.return_ticket, request)
         except errors.TicketSpent:
             if not was_interrupted:  # a copy of this file has paid for another job
                 folder.mark("closed")
@@ -252,23 +256,23 @@ class Tickets:
             The amount that your account received, in micro-credits.
         """
         await self._finish_all()
-        (answer, _) = await self._sales()
+        (response, _) = await self._sales()
         total = 0
-        for folder in self._in("ready", "redeemed", "expired"):
+        for folder in self._list_in_state("ready", "redeemed", "expired"):
             if release := folder.locked():
                 gone = errors.TicketSpent, errors.NotSignedIn, errors.UnknownAccount
                 with contextlib.suppress(*gone), contextlib.ExitStack() as held:
                     held.callback(release)
                     try:
-                        total += await self._give_back(folder, answer)
-                    except errors.QuorateError as fault:
-                        fault.message += f", after {in_credits(total)} had been refunded" if total else ""
+                        total += await self._refund_ticket(folder, response)
+                    except errors.QuorateError as error:
+                        error.message += f", after {in_credits(total)} had been refunded" if total else ""
                         raise
         return total
 
-    async def _give_back(self, folder: TicketFolder, answer: TicketSales) -> int:
+    async def _refund_ticket(self, folder: TicketFolder, response: TicketSales) -> int:
         if folder.state(now_ms()) != "expired":
-            await self._redeem(folder, answer, buyers=0)  # no job may use it from now on
+            await self._redeem(folder, response, buyers=0)  # no job may use it from now on
         return await self.holding.given_back(folder) if folder.has("shown") else 0
 
     async def renew(self) -> tuple[TicketView, ...]:
