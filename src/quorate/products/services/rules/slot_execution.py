@@ -1,8 +1,5 @@
-"""Runs a slot on a head. Members, `serve --here` and `replay` all do it here, and all reach the same entry.
-
-Whether a message may be in a slot is decided before (`products/services/rules/admission.py`). From here on, every
-message gets its number and a reply.
-"""
+"""Executes a slot (a block of messages). Members, `serve --here` and `replay` all use this code, and get the same
+entry. `admission.py` has already validated the messages, so here every message gets a number and a reply."""
 
 from __future__ import annotations
 
@@ -49,15 +46,15 @@ from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, 
 PIECES_A_STEP = 64
 FAULT_BYTES = 1024
 ENTRY_BYTES = 512
-"""What a message counts in the history, beside its bodies and its log."""
+"""The overhead that each message adds to the size of the history, in addition to its bodies and its log."""
 TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
 START = WebRequest("POST", OWN_PATHS + "start", (), b"")
 NO_START = "it does not start: "
 WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"
 NEEDS_MESSAGE = WebReply(409, (WebHeader("quorate-writes", "1"),), b"this request writes: send it as a message\n")
-"""In edition 2, the reply to a read that has written. No app can set this header."""
+"""From edition 2 on, the reply to a read that tried to write. No app can set this header."""
 UNDONE_HEADER = WebHeader("quorate-undone", "1")
-"""Marks the reply to a message that is undone. No app can set this header."""
+"""Marks the reply to a message that was rolled back. No app can set this header."""
 NO_RELEASE = sentence(503, "this service has no program yet")
 NO_WRITES = sentence(405, "this service is a folder of files; it answers only GET and HEAD")
 
@@ -80,14 +77,14 @@ START_UNDONE = _build_undone_reply(
 
 
 def put_end(pieces: Pieces, end: AppEnd) -> Digest:
-    """Store all of an end but its log as a chunk, and return the digest that members compare."""
+    """Store a call's result, without its log, as a chunk. Return the digest, which members compare."""
     events, letters = (tuple(SentFile(*file) for file in files) for files in (end.events, end.letters))
     stored = CallEnd(end.reply, end.state.folder, end.state.size_bytes, Fuel(end.fuel), events, letters)
     return pieces.put(DATA + encode(stored))
 
 
 def read_end(pieces: Pieces, end: Digest, log: bytes = b"") -> AppEnd:
-    """Return the end that `put_end` has stored, with this log."""
+    """Return the result that `put_end` has stored, combined with this log."""
     stored = decode(read_chunk(pieces, end, DATA), CallEnd)
     events, letters = (tuple((file.name, file.data) for file in files) for files in (stored.events, stored.letters))
     return AppEnd(stored.reply, AppState(stored.state, stored.state_bytes), stored.fuel, log, events, letters)
@@ -108,7 +105,7 @@ def tick_due_ms(head: ServiceHead, release: Release | None) -> Millis | None:
 
 
 class ServiceProgram:
-    """The app of one service, with its key and its pieces."""
+    """The app of one service, with its key and its chunk store."""
 
     def __init__(self, key: ServiceKey, runner: AppRunner, pieces: Pieces) -> None:
         self.key, self.runner, self.pieces = key, runner, pieces
@@ -127,7 +124,7 @@ class ServiceProgram:
         return release.upload_bytes if release else 0
 
     async def read(self, head: ServiceHead, request: WebRequest, time_ms: int, nonce: bytes) -> AppEnd:
-        """Answers from the state of `head`, and changes nothing. A site is read from its pieces, and not here."""
+        """Run a read on the state of `head`, without changing it. Static sites are served by `static_sites.py`."""
         release, state = self.release(head), state_of(head)
         if release is None or release.kind == "site":
             return AppEnd(NO_WRITES if release else NO_RELEASE, state)
@@ -138,14 +135,14 @@ class ServiceProgram:
         return AppEnd(NEEDS_MESSAGE, state, end.fuel) if end.wrote and release.edition > 1 else end
 
     async def start(self, head: ServiceHead, ordered: Digest, time_ms: int) -> AppEnd:
-        """Starts a release on the state of `head`. The reply is 200, or else 422 with the state as it was."""
+        """Start a release on the state of `head`. The reply is 200, or 422 with the state unchanged."""
         release, state = read_release(self.pieces, ordered), state_of(head)
         runs = sentence(200, f"{version_name(head.version + 1, release.label)} runs")
         if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
             return AppEnd(sentence(422, NO_START + fault), state)
         if release.kind != "python" or release.edition == 1:
             return AppEnd(runs, state)
-        if ordered in (head.release, head.former):  # it has had its migration
+        if ordered in (head.release, head.former):  # its migration has already run
             release = replace(release, migrate="")
         call = AppCall(START, "owner", head.count, time_ms, self._seed(head.count), is_start=True)
         (end,) = await self.runner.run(release, state, [call], self.pieces)
@@ -155,7 +152,7 @@ class ServiceProgram:
         return AppEnd(sentence(422, NO_START + why), state, end.fuel, end.log)
 
     def find_native(self, head: ServiceHead, messages: Sequence[ServiceMessage]) -> int | None:
-        """Return the index of the first message that may run native code, or None. Ordered releases must be here."""
+        """Return the index of the first message that may run native code. Ordered releases must be stored locally."""
         if (release := self.release(head)) is not None and release.is_native:
             return 0
         orders = enumerate(map(order_in, messages))
@@ -164,9 +161,7 @@ class ServiceProgram:
     async def run_draft(
         self, head: ServiceHead, draft: MessageSlot, is_full: Callable[[], bool] = lambda: False
     ) -> list[AppEnd]:
-        """Run the messages of a slot that follows `head`, whatever its decision is, and return their ends.
-
-        Once the run `is_full`, it leaves out the remaining messages. A tick alone never ends it."""
+        """Run a draft's messages and return their results. Stop early once `is_full`, but not directly after a tick."""
         found = list[AppEnd]()
         for message in draft.messages:
             if message.origin == "owner":
@@ -180,7 +175,7 @@ class ServiceProgram:
         return found
 
     def _read_decided(self, head: ServiceHead, message: ServiceMessage, decision: SlotDecision, index: int) -> AppEnd:
-        """Return the end that the members have decided for a message. One that is undone has run, so it is billed."""
+        """Return the result that the members decided for a message. A rolled-back message has run, so it is billed."""
         log = decision.logs[index]
         if index < len(decision.ends):
             return read_end(self.pieces, decision.ends[index], log)
@@ -189,9 +184,9 @@ class ServiceProgram:
         return AppEnd(START_UNDONE if message.origin == "owner" else UNDONE, state_of(head), fuel, log)
 
     async def apply(self, before: ServiceHead, slot: MessageSlot) -> SlotEntry:
-        """The entry of a slot that follows `before`. Raises WorldError if this machine cannot run it now.
-
-        A slot with a decision runs nothing. The chunks of its ends must be here."""
+        """Run the slot that follows `before`, and return its entry. Raises WorldError if this machine cannot run it.
+        A slot with a decision runs no code; the chunks of its results must already be stored.
+        """
         head = before
         outcomes = list[MessageOutcome]()
         for messages in ([one] for one in slot.messages) if slot.decision else _runs_of(slot.messages):
@@ -235,7 +230,7 @@ class ServiceProgram:
         self, head: ServiceHead, message: ServiceMessage, now: Millis, decided: AppEnd | None = None
     ) -> tuple[ServiceHead, list[AppEnd]]:
         order, state = order_in(message), state_of(head)
-        if order is not None:  # members keep its pieces for a replay, whatever the reply is
+        if order is not None:  # members keep the release for replays, even if it fails
             head = replace(head, history_bytes=head.history_bytes + await self._bytes_under(order.release))
         if order is None or order.version != head.version + 1:
             return head, [decided or AppEnd(sentence(409, f"the next version is {head.version + 1}"), state)]
@@ -244,7 +239,7 @@ class ServiceProgram:
         return head, [end]
 
     async def _bytes_under(self, release: Digest) -> int:
-        """It reads the pieces, because the sizes in a listing are only the owner's word."""
+        """Return a release's size by reading its chunks, since the sizes in its listings are unverified."""
         size_bytes = 0
         for count, piece in enumerate(set(walk_chunks(self.pieces, [Branch(release, RELEASE)], self.pieces.has)), 1):
             size_bytes += len(self.pieces.get(piece) or b"")
@@ -271,7 +266,7 @@ class ServiceProgram:
     def _after(self, head: ServiceHead, message: ServiceMessage, end: AppEnd, now: Millis) -> ServiceHead:
         tick_ms, release = head.tick_ms, self.release(head)
         if message.origin == "timer" and release is not None:
-            # A late tick does not delay the next ones, but ticks that were missed are not made up for.
+            # A late tick does not delay the following ones, but missed ticks are skipped.
             tick_ms = Millis(max(tick_ms + release.every_ms, now - release.every_ms // 2))
         sent_bytes = sum(len(data) for _, data in (*end.events, *end.letters))
         kept_bytes = ENTRY_BYTES + count_body_bytes(message.request) + len(end.reply.body) + len(end.log) + sent_bytes
@@ -288,7 +283,7 @@ class ServiceProgram:
 
 
 def _runs_of(messages: Sequence[ServiceMessage]) -> Iterator[list[ServiceMessage]]:
-    """Each order of the owner and each upload alone, and the messages between them together."""
+    """Split messages into batches. Each order of the owner and each upload is a batch of its own."""
     for is_alone, group in groupby(messages, lambda one: one.origin == "owner" or one.request.chunked is not None):
         run = list(group)
         yield from ([one] for one in run) if is_alone else [run]

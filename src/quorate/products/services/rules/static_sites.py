@@ -1,4 +1,4 @@
-"""Answers a request from a folder of pieces, as a server of static files does."""
+"""Answers HTTP requests from a stored directory tree, like a static file server."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ INDEX, FALLBACK, NOT_FOUND = "index.html", "200.html", "404.html"
 GZIP_BYTES_MIN = 512
 FOR_A_YEAR = WebHeader("cache-control", "public, max-age=31536000, immutable")
 ASK_AGAIN = WebHeader("cache-control", "no-cache")
-"""A browser asks again each time, so it never mixes the files of two versions from its cache."""
+"""Makes a browser revalidate each time, so that it never mixes cached files of two versions."""
 LISTINGS_BYTES_MAX = 2 * FolderListing.size_max
 _RANGE = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})")
 
 
 class SitePage(NamedTuple):
-    """With a `file`, the body is its bytes from `start` to before `end`."""
+    """A response. If `file` is set, the body is that file's bytes in `range(start, end)`."""
 
     reply: WebReply
     file: Branch | None = None
@@ -40,7 +40,7 @@ class SitePage(NamedTuple):
 
 
 def site_served(pieces: Pieces, folder: Digest, request: WebRequest) -> Served:
-    """The whole answer, for a store that has all pieces of the folder."""
+    """Return the complete response, given a store that has all chunks of the site."""
     page = page_of(pieces, folder, request)
 
     async def body(file: Branch) -> AsyncGenerator[bytes, None]:
@@ -56,7 +56,7 @@ def site_served(pieces: Pieces, folder: Digest, request: WebRequest) -> Served:
 
 
 def page_of(pieces: Pieces, folder: Digest, request: WebRequest) -> SitePage:
-    """Reads only listings. Raises UnknownBlob if one is missing, and MalformedBytes."""
+    """Resolve a request, reading only directory listings. Raises UnknownBlob if one is missing, or MalformedBytes."""
     if request.method not in ("GET", "HEAD"):
         return SitePage(_with(NO_WRITES, "allow", "GET, HEAD"))
     path, mark, query = request.target.partition("?")
@@ -70,8 +70,8 @@ def page_of(pieces: Pieces, folder: Digest, request: WebRequest) -> SitePage:
             continue
         if has_slash == (place in as_folder):
             return _asked_part(item, request, FOR_A_YEAR if has_content_hash("/".join(place)) else ASK_AGAIN)
-        # The page's relative links need the other form. It is made from the names, because a browser takes `//name/`
-        # for another host.
+        # Add or remove the final slash, so that relative links work. The location is rebuilt from the path's segments,
+        # because a browser would take `//name/` for another host.
         location = f"/{quote('/'.join(names))}{'' if has_slash else '/'}{mark}{query}"[:LINE_CHARACTERS_MAX]
         moved = _with(sentence(308, "this is a page" if has_slash else "this is a folder"), "location", location)
         return SitePage(_with(moved, ASK_AGAIN.name, ASK_AGAIN.value))
@@ -88,12 +88,12 @@ def _missing(file_at: Callable[[Sequence[str]], FolderItem | None], names: list[
 
 
 def _is_deep_link(names: list[str], request: WebRequest) -> bool:
-    """Whether the script of a single page may know this path. Who wants a file or data must not get a page instead."""
+    """Return whether the path may be a route of a single-page app, rather than a request for a file or data."""
     last = names[-1] if names else ""
     if media_type(last) or any(name.startswith(".") for name in names):
         return False
     accept = header_of(request, "accept")
-    # curl, crawlers and previews of links take anything. So does `fetch`, but a browser says that it is one.
+    # curl, crawlers and link previews accept */*. So does `fetch`, but browsers then also send Sec-Fetch-Dest.
     return "text/html" in accept or (accept == "*/*" and "." not in last and not header_of(request, "sec-fetch-dest"))
 
 
@@ -101,7 +101,7 @@ _items = lru_cache(maxsize=32)(parse_listing)
 
 
 def _file_at(pieces: Pieces, folder: Digest, names: Sequence[str]) -> FolderItem | None:
-    """The owner of a site chooses its folders, and the gateway reads them for nothing. So their sum has a limit."""
+    """Return the file at a path. The total size of the listings is limited, as the gateway reads them unpaid."""
     item, read_bytes = FolderItem("/", True, 0, folder), 0
     for depth, name in enumerate(names):
         if not item.is_folder or depth >= PATH_DEPTH_MAX:
@@ -126,7 +126,7 @@ def _asked_part(item: FolderItem, request: WebRequest, caching: WebHeader) -> Si
     part = _range_in(header_of(request, "range"), size) if header_of(request, "if-range") in ("", tag) else None
     shrinks = size >= GZIP_BYTES_MIN and is_compressible(item.name)
     is_gzipped = shrinks and part is None and accepts_gzip(header_of(request, "accept-encoding"))
-    # Ranges count plain bytes. With a weak tag, nobody continues a compressed download with them.
+    # Ranges refer to uncompressed bytes. A weak ETag stops clients from resuming a compressed download with a range.
     known = [caching, WebHeader("etag", f"W/{tag}" if is_gzipped else tag)]
     if not is_gzipped:
         known.append(WebHeader("accept-ranges", "bytes"))
@@ -142,7 +142,7 @@ def _asked_part(item: FolderItem, request: WebRequest, caching: WebHeader) -> Si
 
 
 def _range_in(header: str, size: int) -> range | None:
-    """HTTP lets a server give the whole file for a wish that it does not understand, such as several ranges."""
+    """Parse a Range header. Return None for an unsupported one, such as several ranges: the whole file is then sent."""
     first, last = found.groups() if (found := _RANGE.fullmatch(header)) else ("", "")
     if not first:
         return range(max(0, size - int(last)), size) if last else None

@@ -1,8 +1,5 @@
-"""Merges the event streams of several members into one.
-
-A proof would show that an event is true, but not that none is left out. So a gateway believes an event, and also a
-stretch without one, when more seats tell it than can lie. The leader has no part in this, so a takeover costs nothing.
-"""
+"""Merges the members' event streams. A proof cannot show that no event was omitted, so a gateway accepts an event, or a
+range without events, once enough voting replicas report it to include an honest one. No leader is involved."""
 
 from __future__ import annotations
 
@@ -14,9 +11,9 @@ from quorate.model.services.service_reads import EventsShown, NumberedEvent
 from quorate.model.units import MIB, NodeId
 
 EVENT_BYTES = 128
-"""What an event counts beside its data."""
+"""The overhead that is counted for each event, in addition to its data."""
 AHEAD_BYTES_MAX = MIB
-"""If so much of one member waits for the others, no more is taken from it."""
+"""The most undecided data that is buffered for one member. Its further reports are ignored."""
 
 
 @dataclass
@@ -32,7 +29,7 @@ class _Told:
 
 
 class StreamMerger:
-    """Everything before message `count` is decided."""
+    """Merges one stream. `told` has each member's report, and all events before message `count` are decided."""
 
     def __init__(self, liars_max: int) -> None:
         self.count = 0
@@ -43,7 +40,7 @@ class StreamMerger:
         return max(self.count, self.told[member].until if member in self.told else 0)
 
     def take(self, member: NodeId, shown: EventsShown) -> bool:
-        """Returns False if a message before this one is missing."""
+        """Add a member's report. Return False if it leaves a gap after that member's previous report."""
         wanted = self.wanted_of(member)
         if shown.since > wanted and not shown.is_cut:
             return False
@@ -63,12 +60,12 @@ class StreamMerger:
 
     @property
     def reached(self) -> int | None:
-        """A count that an honest member has reached."""
+        """A message count that at least one honest member has reached."""
         ends = sorted((told.until for told in self.told.values()), reverse=True)
         return ends[self._liars_max] if len(ends) > self._liars_max else None
 
     def skip_lost(self) -> bool:
-        """Goes on to where enough members still have the events. Returns whether that leaves some out."""
+        """Skip to the first message whose events enough members still have. Return whether any were skipped."""
         if (reached := self.reached) is None:
             return False
         start = min(reached, sorted(told.since for told in self.told.values())[self._liars_max])
@@ -76,7 +73,7 @@ class StreamMerger:
         return self.count > was
 
     def agreed(self) -> Iterator[NumberedEvent]:
-        """The events that are decided now."""
+        """Yield the events that have become decided."""
         while len(tellers := self._tellers()) > self._liars_max:
             quiet_until = sorted((told.quiet_until for told in tellers), reverse=True)[self._liars_max]
             if quiet_until > self.count:

@@ -42,7 +42,6 @@ class RequestCounter:
 
 
 def classify_reply(reply: WebReply) -> int:
-    """Return the index of a reply in `STATUS_CLASSES`."""
     if reply.status >= 500 and UNDONE_HEADER in reply.headers:
         return UNDONE
     return min(SERVER_ERROR, max(0, reply.status // 100 - 2))
@@ -58,10 +57,8 @@ def add_counts(parts: Iterable[RequestCounts]) -> RequestCounts:
 
 
 def merge_minutes(minutes: Iterable[TrafficMinute]) -> dict[int, TrafficMinute]:
-    """Combine what several members have counted, by minute.
-
-    One member runs a read, and one times a message, so these add up. All members count each message, so the highest
-    count holds, and it survives the loss of a member.
+    """Combine several members' counts by minute. Reads and latencies are added, as only one member records each.
+    All members count every message, so the maximum is used, which survives the loss of a member.
     """
     merged: dict[int, TrafficMinute] = {}
     for one in minutes:
@@ -86,5 +83,5 @@ def estimate_percentile_ms(counts: RequestCounts, percent: int) -> int | None:
 
 
 def derive_traffic_secret(key: ServiceKey, node: NodeId) -> Digest:
-    """Derive the secret with which `node` asks for the traffic. It reveals nothing about the key of the service."""
+    """Derive the secret with which `node` queries the traffic. It reveals nothing about the service's key."""
     return key.keyed("traffic key", node)

@@ -1,6 +1,5 @@
-"""Tries a release on a throw-away copy of a service's state: its start, what that does to the data, and some pages.
-
-Nobody votes on a trial. It advises the owner, so it can grow stricter without a new edition (docs/adr/services.md).
+"""Tests a release on a throwaway copy of a service's state: its start, the effect on the data, and some pages.
+A trial only advises the owner, so it can become stricter without a new edition (docs/adr/services.md).
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from quorate.products.services.runtime.runner_interface import IMPORT_FAILED, Ap
 
 PAGES_MAX = 12
 PAGE_BYTES, LINKS_MAX = 256 * KIB, 200
-"""So much of a page is searched for links."""
+"""The limits of the search for links in one page."""
 SAID_CHARACTERS = 600
 FAILURES = (500, 507)
 _NO_DATA = re.compile(r"(\.log|\.pid|-wal|-shm|-journal)$|(^|/)(\.quorate-|logs/|logs?\.txt$)")
@@ -36,7 +35,7 @@ _ERROR = re.compile(r"[\w.]{0,100}(Error|Exception|NotFound|DoesNotExist)\b")
 
 
 class _Table(NamedTuple):
-    """As `guest/tables.py` reports it."""
+    """A database table, as reported by `guest/tables.py`."""
 
     file: str
     name: str
@@ -45,7 +44,7 @@ class _Table(NamedTuple):
 
     @property
     def contents(self) -> Counter[int]:
-        """The columns that hold data, whatever their names."""
+        """The checksums of the columns that hold data, regardless of their names."""
         return Counter(filter(None, self.checksums.values()))
 
 
@@ -53,7 +52,7 @@ _Tables = dict[tuple[str, str], _Table]
 
 
 class _ScratchPieces:
-    """Reads through to the real pieces, and keeps new ones to itself."""
+    """An overlay that reads from the real chunk store, and keeps new chunks in memory."""
 
     def __init__(self, real: Pieces) -> None:
         self._real = real
@@ -70,7 +69,7 @@ class _ScratchPieces:
 
 
 class Trial:
-    """One try of `release` after `head`, at the service `name`. The pieces of the head must stay until it ends."""
+    """One trial run of `release` on the state of `head`, whose chunks must be kept until the run ends."""
 
     def __init__(self, program: ServiceProgram, name: str, head: ServiceHead, release: Digest, time_ms: int) -> None:
         self._program = ServiceProgram(program.key, program.runner, _ScratchPieces(program.pieces))
@@ -82,7 +81,7 @@ class Trial:
         self._warnings = list[str]()
 
     async def run(self, migrations: Collection[str]) -> TrialShown:
-        """`migrations` are those of all earlier versions. Raises WorldError if this machine cannot run it now."""
+        """Run the trial. `migrations` lists those of all earlier versions. Raises WorldError if it cannot run here."""
         end = await self._program.start(self._head, self._release, self._time_ms)
         if end.reply.status != 200:
             return TrialShown("failed", (_text(end.reply),))
@@ -100,7 +99,7 @@ class Trial:
 
     async def _compare_data(self, state: AppState, migrations: Collection[str]) -> None:
         head, pieces = self._head, self._program.pieces
-        # A database may be shipped, and then only the old release has it.
+        # Inspect the old state with the old release, because a database may exist only among that release's files.
         before = await self._tables(head.release if self._can_survey(head.release) else self._release, state_of(head))
         after = await self._tables(self._release, state)
         if before is None or after is None:
@@ -117,7 +116,7 @@ class Trial:
         }
         if cut := [path for path, size in changed.items() if path not in files or files[path].size_bytes < size]:
             self._harms.append(f"its start cuts {', '.join(cut)}")
-        # The option may have come from the history of a shell. Django knows itself what has run.
+        # --migrate may be repeated by accident, from the shell's history. Django tracks its own migrations.
         is_repeated = release.migrate in migrations and release.migrate not in ("", _OF_DJANGO)
         if is_repeated and self._release != head.former and state.folder != head.state:
             await self._check_repetition(release.migrate, state, before, after, list(changed))
@@ -139,8 +138,8 @@ class Trial:
     async def _check_repetition(
         self, migration: str, state: AppState, before: _Tables, after: _Tables, changed_files: list[str]
     ) -> None:
-        """One that is safe to repeat leaves the data alone, and does nothing in a further run. One that fails there
-        has evidently been new, and so has a step of Alembic."""
+        """Report a repeated migration that changes data. One that fails on a further run, or that advances Alembic's
+        version, evidently does something new, so its first changes are accepted."""
         migrated = replace(self._head, state=state.folder, state_bytes=state.size_bytes)
         again = await self._program.start(migrated, self._release, self._time_ms)
         if again.state != state and await self._tables(self._release, again.state) != after:
@@ -164,7 +163,7 @@ class Trial:
             return None
 
     async def _visit_pages(self, state: AppState, first_page: AppEnd) -> None:
-        """Follows links from the first page. Of those that differ only in numbers, one stands for all."""
+        """Crawl links from the first page. Of links that differ only in their numbers, visit just one."""
         paths, shapes = ["/"], {"/"}
         for path in islice(paths, PAGES_MAX):
             end = first_page if path == "/" else await self._get(self._release, state, path)
@@ -212,9 +211,7 @@ class Trial:
 
 
 def describe_failed_import(reply: WebReply) -> str:
-    """Return why an app that has started could not be imported for a request, or an empty text.
-
-    A native app serves requests from a second import, on the state that its start has left. That can fail by itself."""
+    """Return why a native app failed its second import, which follows its start and serves requests, or ""."""
     said = reply.body[:FAULT_BYTES].decode(errors="replace").strip()
     if reply.status < 500 or not said.startswith(IMPORT_FAILED):
         return ""
@@ -222,7 +219,7 @@ def describe_failed_import(reply: WebReply) -> str:
 
 
 def _lost_columns(old: _Table, new: _Table) -> list[str]:
-    """Those that held data. One that was renamed has a new column with the same values."""
+    """Return the columns whose data is gone. A column counts as renamed if a new column has the same values."""
     added = [checksum for name, checksum in new.checksums.items() if not old.checksums.get(name)]
     lost = []
     for name, checksum in old.checksums.items():

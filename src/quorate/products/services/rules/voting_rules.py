@@ -1,10 +1,7 @@
-"""The voting rules: what a member may sign. No clock decides anything here, so a slow machine can delay a service but
-not split it.
+"""The rules for what a member may sign. They use no clock, so a slow machine can delay a service but not fork it.
 
-    entered ──held──▶ open ──advanced──▶ no slot open ──held──▶ open ...
-                 in any of them: vowed, and no result is signed until the next term is entered
-
-A member saves this state before it signs a result or a vow. It holds one slot at each place of a term, ever.
+A member *holds* (accepts) one slot per position of a term, ever; the slot is *open* until it is agreed. A *vow* is a
+view-change vote, after which the member signs no result in that term. It saves its state before signing either.
 """
 
 from __future__ import annotations
@@ -18,8 +15,8 @@ from quorate.model.units import Digest, NodeId
 
 
 class Keeping(msgspec.Struct, frozen=True):
-    """The next slot of `term` follows `base`. `agreed` proves that place, unless the term starts there. `twice` has two
-    leads for one place."""
+    """A member's voting state. The next slot of `term` follows `base`, which `agreed` proves unless the term starts
+    there. `twice` holds two conflicting proposals ("leads") that the leader signed for one position."""
 
     term: int
     base: Milestone
@@ -34,19 +31,19 @@ def entered(record: ServiceRecord) -> Keeping:
 
 
 def advanced(state: Keeping, agreed: AgreedSlot) -> Keeping:
-    """Only a proof of this term counts, because the ledger takes no other in a vow."""
+    """Advance past an agreed slot. Only a proof from this term counts, as the ledger accepts no other in a vote."""
     if agreed.result.term != state.term or agreed.result.after.count <= state.base.count:
         return state
     return replace(state, base=agreed.result.after, agreed=agreed, open=None)
 
 
 def required_slot(state: Keeping, record: ServiceRecord) -> Digest | None:
-    """The slot that the ledger has put next, because an answer of it may have left in an earlier term."""
+    """Return the slot that the ledger requires next, because its replies may have been sent in an earlier term."""
     return record.first if state.base == record.start else None
 
 
 def may_hold(state: Keeping, record: ServiceRecord, lead: SlotLead) -> bool:
-    """A member that has vowed may still hold a slot. Its next vow then shows that the slot exists."""
+    """Return whether the proposal may be accepted. This is allowed after voting: the next vote then reports it."""
     is_next = state.open is None and (lead.term, lead.before) == (state.term, state.base)
     return is_next and required_slot(state, record) in (None, lead.slot)
 
@@ -56,7 +53,7 @@ def held(state: Keeping, signed: SignedLead) -> Keeping:
 
 
 def compared(state: Keeping, one: SignedLead, other: SignedLead) -> Keeping:
-    """Notes it if these two leads of the present leader contradict each other."""
+    """Return the state, with the evidence added if these two proposals of the current leader conflict."""
     is_twice = one.lead.slot != other.lead.slot and replace(one.lead, slot=other.lead.slot) == other.lead
     return replace(state, twice=(one, other)) if is_twice and one.lead.term == state.term and not state.twice else state
 

@@ -1,4 +1,4 @@
-"""A request as the variables of CGI, and the output of a program as a reply. Source: RFC 3875, sections 4 and 6."""
+"""Converts a request to CGI variables, and a program's output to a reply. Source: RFC 3875, sections 4 and 6."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from quorate.products.services.runtime.runner_interface import AppCall
 NO_WEBSOCKET = "a service has no WebSocket; take messages by POST, and write events to /out/stream/NAME"
 OWN_HEADERS = "quorate-"
 _NOT_PASSED = ("content-length", "proxy", *web.HOP_HEADERS)
-"""`Proxy` would become HTTP_PROXY, which libraries take for a setting."""
+"""`Proxy` would become HTTP_PROXY, which libraries read as their proxy setting."""
 _PASSED_NAME = re.compile(r"[a-z0-9-]+")
-"""With `_`, a visitor could write a name that has the same variable as one of ours."""
+"""`_` is excluded, or a visitor's header could map to the same variable as one of Quorate's own headers."""
 _HEAD_END = re.compile(rb"\r?\n\r?\n")
 _HEADER = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,64}):([\t\x20-\x7e\x80-\xff]*)\r?")
 _STATUS = re.compile(r"([2-5][0-9][0-9])(?: .*)?")
 
 
 def refusal_of(request: web.WebRequest) -> web.WebReply | None:
-    """The reply to a request that no app gets."""
+    """Return an error reply if the request must not reach any app, or else None."""
     if "websocket" in web.header_of(request, "upgrade").lower():
         return web.sentence(500, NO_WEBSOCKET)
     text = "".join((request.method, request.target, *(header.value for header in request.headers)))
@@ -32,7 +32,7 @@ def refusal_of(request: web.WebRequest) -> web.WebReply | None:
 
 
 def variables_of(call: AppCall) -> dict[str, str]:
-    """Each character stands for one byte."""
+    """Return the CGI variables of a call. Each character of a value represents one byte (Latin-1)."""
     request, passed = call.request, dict[str, str]()
     for header in request.headers:
         is_forged = call.origin == "visitor" and header.name.startswith(OWN_HEADERS)
@@ -67,7 +67,7 @@ def body_bytes_max(call: AppCall) -> int:
 
 
 def reply_of(output: bytes, call: AppCall) -> web.WebReply:
-    """Raises GuestStopped with what is wrong."""
+    """Parse a program's CGI output. Raises GuestStopped if it is invalid or too large."""
     end = _HEAD_END.search(output, 0, web.HEADERS_BYTES_MAX)
     if end is None:
         raise _wrong(f"must begin with up to {web.HEADERS_BYTES_MAX:,} bytes of headers and an empty line, as in CGI")

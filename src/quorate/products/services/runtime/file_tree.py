@@ -28,7 +28,7 @@ _LOCK = b".lock"
 
 
 class RequestTree(FileTree, ABC):
-    """What all editions share. `library` is placed when the guest first looks under `/usr`."""
+    """The file system of one request, in any edition. `library` is added when the guest first accesses `/usr`."""
 
     def __init__(
         self,
@@ -58,28 +58,28 @@ class RequestTree(FileTree, ABC):
         return super().add(end, cast(AnyInode, PieceFile(self._reader)) if type(inode) is FileInode else inode)
 
     def remove(self, end: PathEnd) -> None:
-        """Edition 1 has dropped a removal if the request changed nothing else, and its histories must replay."""
+        """Remove an entry. Edition 1 lost a removal if nothing else changed, and must keep that bug for replays."""
         super().remove(end)
         self.changed |= self._release.edition > 1
 
     @abstractmethod
     def _mount(self, state: AppState) -> None:
-        """Places `/app` and `/state`."""
+        """Create `/app` and `/state`."""
 
     @abstractmethod
     def saved(self) -> AppState:
-        """Puts the new pieces of the state. Raises GuestStopped if it is too large, too wide or too deep."""
+        """Store the changed state and return it. Raises GuestStopped if it is too large, too wide or too deep."""
 
     @property
     def has_sent(self) -> bool:
         return bool(self._stream.entries or self._send.entries)
 
     def sent(self) -> tuple[tuple[tuple[str, bytes], ...], ...]:
-        """The events and the letters. Raises GuestStopped."""
+        """Return the stream events and the messages to other services that are in `/out`. Raises GuestStopped."""
         return _sent("stream", self._stream), _sent("send", self._send)
 
     def _require_room(self, size_bytes: int) -> None:
-        """A state that is above a lowered limit may still shrink."""
+        """Enforce the state's size limit. A state that is already above a lowered limit is accepted unless it grows."""
         if size_bytes > max(self._release.state_bytes, self._state_before.size_bytes):
             raise GuestStopped(RunStatus.DISK_LIMIT)
 
@@ -89,7 +89,7 @@ class RequestTree(FileTree, ABC):
         return folder
 
     def _prepare(self, names: list[bytes]) -> None:
-        """Makes what a path from the root is about to look for."""
+        """Lazily create the entries that a lookup of this absolute path needs."""
         if names[0] == b"usr":
             for path, content in self._library:
                 self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
@@ -106,8 +106,9 @@ class RequestTree(FileTree, ABC):
 
 
 class AppTree(RequestTree):
-    """The tree of WASI programs, and of Python apps of edition 1. A name that `/state` lacks and `/app` has is lent to
-    `/state`, and kept there once the app changes it. So a relative path finds what lay beside the program."""
+    """The tree of WASI programs and of Python apps of edition 1. An entry that only `/app` has is also visible in
+    ("lent to") `/state`, and is saved there once changed. So relative paths find the files that came with the
+    program."""
 
     def _mount(self, state: AppState) -> None:
         self._lent: dict[bytes, FolderItem | None] = {}
@@ -117,7 +118,7 @@ class AppTree(RequestTree):
     def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
         names = [name for name in path.split(b"/", 4) if name not in (b"", b".")] or [b"."]
         if start is self.root and path:
-            # The C library of WASI has no working folder at its start, and sends a relative path to the root.
+            # WASI's C library starts without a working directory, and resolves relative paths from the root.
             if self._release.kind == "wasi" and names[0] not in self.root.entries:
                 start = self.state
             else:
@@ -144,7 +145,7 @@ class AppTree(RequestTree):
             super()._prepare(names)
 
     def _lend(self, name: bytes) -> None:
-        """Notes only names of the two listings. Others are without number, and the guest pays no memory for them."""
+        """Make an entry of `/app` visible in `/state`. Unknown names are not cached, as that memory is not charged."""
         if name in self._lent:
             return
         if name in self.state.entries:
@@ -155,7 +156,7 @@ class AppTree(RequestTree):
             self._enter(self.state, name, self._reader.inode(item, fixed=False), self._meter.started_ns)
 
     def _item(self, name: str, inode: Inode, saved: dict[PieceFile, Digest]) -> FolderItem:
-        """A file with many names is `saved` once, as the guest has paid for it once."""
+        """Store an inode. `saved` ensures that a hard-linked file, which the guest paid for once, is stored once."""
         if isinstance(inode, PieceFile):
             if inode not in saved:
                 saved[inode] = inode.saved()
@@ -174,7 +175,7 @@ class AppTree(RequestTree):
 
 
 def kept_entries(folder: FolderInode) -> list[tuple[bytes, Inode]]:
-    """SQLite locks a database with an empty folder beside it. An open connection would leave it locked for ever."""
+    """Return the entries to save, without SQLite's lock directories, which would leave a database locked forever."""
     return [
         (name, inode)
         for name, inode in folder.entries.items()

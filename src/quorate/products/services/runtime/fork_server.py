@@ -1,4 +1,4 @@
-"""Both sides of the fork that makes the worker of an app. A fork is quick, so a sleeping app wakes quickly."""
+"""Both sides of the fork server that creates an app's workers. Forking is fast, so an idle app wakes quickly."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _PID_BYTES = 4
 
 
 async def forked_process(channel: Channel, undo: contextlib.ExitStack) -> tuple[int, int]:
-    """The id of the new worker at the end of `channel`, and its process descriptor. `undo` kills it. Raises OSError."""
+    """Return the pid and pidfd of the new worker behind `channel`. Closing `undo` kills it. Raises OSError."""
     await channel.readable()
     pid, descriptors, _, _ = socket.recv_fds(channel.socket, _PID_BYTES, 1)
     if not descriptors:
@@ -27,14 +27,13 @@ async def forked_process(channel: Channel, undo: contextlib.ExitStack) -> tuple[
 
 
 def kill(process: int) -> None:
-    """A descriptor of a process never names a later one with the same id."""
+    """Kill a process by its pidfd, which, unlike a pid, can never refer to a later process."""
     with contextlib.suppress(ProcessLookupError):
         linux_calls.pidfd_send_signal(process, signal.SIGKILL)
 
 
 def fork_on_demand() -> tuple[int, list[int]]:
-    """The other side. It returns only in a worker, whose standard input is then a socket of its own. The worker gets
-    the id of the forking process, and its files."""
+    """Fork a worker per request. Returns only in a worker (stdin is its socket): the server's pid, and its files."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so the kernel reaps the workers
     forker, standard_input = os.getpid(), socket.socket(fileno=0)

@@ -1,8 +1,7 @@
-"""Runs the requests of one release, one at a time. A worker has one machine.
+"""Runs the requests of one release, one at a time. Each worker has one machine.
 
-A WASI program gets a new instance for each request. Python keeps its instance, and gets the memory of its image back.
-An instance that has trapped or grown is not used again, because its globals and its size cannot be set back. Fuel
-counts from the call on, so it is the same in a new instance and in an old one.
+A WASI program gets a new instance per request. Python reuses its instance, with the memory restored from a snapshot
+(the *image*), unless it has trapped or grown: globals and size cannot be reset. Fuel is counted per call either way.
 """
 
 from __future__ import annotations
@@ -50,16 +49,16 @@ HARNESS = Path(__file__).with_name("wsgi.py.txt").read_text("utf-8")
 IMAGE_DATE_MS = 1_767_225_600_000
 ENVIRONMENT = ("PWD=/state", "HOME=/tmp", "TMPDIR=/tmp")
 NO_OWN_SERVER = "FLASK_RUN_FROM_CLI=true"
-"""With it, `app.run()` does nothing."""
+"""This variable turns Flask's `app.run()` into a no-op."""
 _MODULE = "__import__('sys').modules['_quorate_wsgi']"
 _BEGIN = f"{_MODULE} = type(__import__('sys'))('_quorate_wsgi'); exec({HARNESS!a}, vars({_MODULE})); {_MODULE}.begin"
 _SHIPPED = "__import__('sys').modules['_quorate_app.harness']"
-"""From edition 2 on, the release brings its harness: `products/services/guest/`."""
+"""From edition 2 on, the release contains its own harness: `products/services/guest/`."""
 _IMPORT_SHIPPED = (
     "import sys; sys.dont_write_bytecode = True; sys.path.insert(0, '/app/.packages'); import _quorate_app.harness"
 )
 _AGAIN = b"\1"
-"""With this output, a shipped harness asks for the same call once more: on its present memory, without its writes."""
+"""The output with which a release's harness requests a retry of the call, keeping its memory but discarding writes."""
 
 
 class AppFailed(Exception):
@@ -70,24 +69,24 @@ class AppFailed(Exception):
 
 
 class AppVisit(NamedTuple):
-    """The world of one request."""
+    """The WASI session and the file system of one request."""
 
     session: WasiSession
     tree: RequestTree
 
 
 class AppMachine(WasmtimeEngine):
-    """`files` are verified descriptors: of machine code, and for Python of its library and of the image. Make the
-    machine before the jail stands."""
+    """Runs one release. Create it before entering the jail. `files` are descriptors of the verified machine code, and
+    for Python also of the library and the image."""
 
     def __init__(self, release: Release, files: Mapping[str, int], pieces: Pieces) -> None:
-        super().__init__(FIRST)  # the hosts of a service may be of any release
+        super().__init__(FIRST)  # the hosts of a service may run any release of Quorate
         self._release, self.pieces = release, pieces
         self._code = self.map(files[CODE], has_functions=release.kind == "wasi") if CODE in files else None
         self._store: wasmtime.Store | None = None
         self._python: Any = None
         self._clean_bytes = 0
-        """The memory of an instance that can be used again, or 0."""
+        """The memory size of the instance if it can be reused, or else 0."""
         self._library: list[tuple[str, HeldContent]] = []
         self._image = MemoryImage(files[IMAGE]) if IMAGE in files else None
         if self._code is not None and (known := runtime_of(release.runtime or b"")):
@@ -96,7 +95,7 @@ class AppMachine(WasmtimeEngine):
             self._library = library_of(known.runtime, files)
 
     def answer(self, state: AppState, call: AppCall) -> tuple[AppEnd, str]:
-        """The end of a request, and the sentence if the app has failed. Raises HostFault."""
+        """Run a request. Return its result, and the error message if the app failed. Raises HostFault."""
         if refusal := cgi.refusal_of(call.request):
             return AppEnd(refusal, state), ""
         visit, fuel = None, self._fuel(call)
@@ -124,14 +123,14 @@ class AppMachine(WasmtimeEngine):
         return AppEnd(sentence(failure.status, failure.why), state, fuel, log), failure.why
 
     def tidy(self) -> None:
-        """Makes Python ready for the next request. A worker calls it when it has answered, so that nobody waits."""
+        """Restore Python's memory for the next request. A worker calls this after replying, so that nobody waits."""
         if self._image is not None and self._wasi.session is not None:
             self._wasi.session = None
             if self._clean_bytes:
                 self._image.restore(self.memory)
 
     def image_parts(self) -> Iterator[bytes]:
-        """Imports the app, and yields the memory. Raises AppFailed and HostFault."""
+        """Import the app, and yield the instance's memory in parts. Raises AppFailed or HostFault."""
         try:
             visit = self._begun()
             if self._release.edition == 1:
@@ -149,7 +148,7 @@ class AppMachine(WasmtimeEngine):
         self._drop()
 
     def read_log(self) -> bytes:
-        """Return what the app has printed since its present request or import began."""
+        """Return what the app has printed since its current request or import began."""
         return bytes(self._wasi.session.streams.log[-MESSAGE_LOG_BYTES_MAX:]) if self._wasi.session else b""
 
     def _imported_in_edition_1(self, visit: AppVisit) -> AppVisit:
@@ -205,7 +204,7 @@ class AppMachine(WasmtimeEngine):
         return self._task(call, head + body, NO_WORKSPACE), partial(self._turn, source)
 
     def _task(self, call: AppCall | None, stdin: bytes, workspace: Workspace) -> Task:
-        """Without `call`, it is for the image."""
+        """Build the task for a call, or, without `call`, for creating the image."""
         limits = Limits(
             memory_bytes=self._release.memory_bytes,
             fuel=self._fuel(call),
@@ -266,7 +265,7 @@ class AppMachine(WasmtimeEngine):
             raise HostFault("a host call failed, or the machine has no memory left") from session.fault
         ended = session.ending or ended
         if ended.status is RunStatus.NATIVE_STACK_OVERFLOW:
-            session.streams.log.clear()  # how far it came depends on the machine
+            session.streams.log.clear()  # the output before an overflow depends on the machine
         return ended if ended.fuel_used <= limits.fuel else RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
 
     def _turn(self, source: str) -> int:
@@ -278,7 +277,7 @@ class AppMachine(WasmtimeEngine):
         return int(call_export(self._store, self._python, "turn", (pointer, len(data)), 1).i32 != 0)
 
     def _begun(self) -> AppVisit:
-        """The seed follows from the bytes of the release, which a visitor does not have."""
+        """Start a new Python and load the harness. The random seed is the encoded release, which visitors lack."""
         self._new_python()
         release = self._release
         visit = self._visit(self._task(None, b"", NO_WORKSPACE), AppState(EMPTY_FOLDER, 0), encode(release))
@@ -293,7 +292,7 @@ class AppMachine(WasmtimeEngine):
         return self._output(visit, ended).decode(errors="replace")
 
     def _output(self, visit: AppVisit, ended: RunEnd) -> bytes:
-        """Raises GuestStopped or AppFailed unless the guest has ended well."""
+        """Return the guest's output. Raises GuestStopped or AppFailed unless the guest succeeded."""
         output, is_python = bytes(visit.session.streams.output), self._image is not None
         if ended.status is not RunStatus.SUCCESS or (is_python and visit.session.ending):
             status = RunStatus.MEMORY_LIMIT if self.memory.refused and ended.exit_code else ended.status
@@ -308,7 +307,7 @@ class AppMachine(WasmtimeEngine):
             for conflict in visit.tree.conflicts():
                 visit.session.streams.remark(conflict)
         reply, log = cgi.reply_of(self._output(visit, ended), call), bytes(visit.session.streams.log)
-        if reply.status == 500:  # a framework has caught the failure
+        if reply.status == 500:  # a framework caught an exception, so discard the writes
             return AppEnd(reply, state, ended.fuel_used, log)
         if call.is_read:
             wrote = visit.tree.saved() != state or (self._release.edition > 1 and visit.tree.has_sent)
@@ -338,7 +337,7 @@ class AppMachine(WasmtimeEngine):
 
 
 class _Fonts(FolderInode):
-    """The folder of matplotlib's data. Few requests look into it, so it is found only then."""
+    """The directory of matplotlib's data. It is resolved lazily, because few requests use it."""
 
     fixed, names = True, 1
 
@@ -352,9 +351,9 @@ class _Fonts(FolderInode):
 
     @entries.setter
     def entries(self, entries: Any) -> None:
-        """It has no entries of its own."""
+        """Ignore the assignment: the entries come from the request's tree."""
 
 
 def _has_open_files(visit: AppVisit) -> bool:
-    """The three streams and two folders are open from the start."""
+    """Return whether the app has left a file open. Three streams and two directories are open from the start."""
     return len(visit.session.descriptors) != 5
