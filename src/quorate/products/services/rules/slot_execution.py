@@ -138,8 +138,8 @@ class ServiceProgram:
         """Start a release on the state of `head`. The reply is 200, or 422 with the state unchanged."""
         release, state = read_release(self.pieces, ordered), state_of(head)
         runs = sentence(200, f"{version_name(head.version + 1, release.label)} runs")
-        if release.kind != "site" and (fault := await self.runner.trial(release, self.pieces)):
-            return AppEnd(sentence(422, NO_START + fault), state)
+        if release.kind != "site" and (reason := await self.runner.trial(release, self.pieces)):
+            return AppEnd(sentence(422, NO_START + reason), state)
         if release.kind != "python" or release.edition == 1:
             return AppEnd(runs, state)
         if ordered in (head.release, head.former):  # its migration has already run
@@ -165,10 +165,10 @@ class ServiceProgram:
         found = list[AppEnd]()
         for message in draft.messages:
             if message.origin == "owner":
-                head, ends = await self._switched(head, message, draft.time_ms)
+                head, ends = await self._switch_release(head, message, draft.time_ms)
             else:
-                ends = await self._ends(head, [message], draft)
-            head = self._after(head, message, ends[0], draft.time_ms)
+                ends = await self._run_batch(head, [message], draft)
+            head = self._advance_head(head, message, ends[0], draft.time_ms)
             found += ends
             if message.origin != "timer" and is_full():
                 break
@@ -189,17 +189,17 @@ class ServiceProgram:
         """
         head = before
         outcomes = list[MessageOutcome]()
-        for messages in ([one] for one in slot.messages) if slot.decision else _runs_of(slot.messages):
+        for messages in ([one] for one in slot.messages) if slot.decision else _split_batches(slot.messages):
             decided = self._read_decided(head, messages[0], slot.decision, len(outcomes)) if slot.decision else None
             if messages[0].origin == "owner":
-                head, ends = await self._switched(head, messages[0], slot.time_ms, decided)
+                head, ends = await self._switch_release(head, messages[0], slot.time_ms, decided)
             elif decided is not None:
                 ends = [decided]
             else:
-                ends = await self._ends(head, messages, slot)
+                ends = await self._run_batch(head, messages, slot)
             for message, end in zip(messages, ends, strict=True):
                 outcomes.append(self._outcome(head, message, end, slot.time_ms))
-                head = self._after(head, message, end, slot.time_ms)
+                head = self._advance_head(head, message, end, slot.time_ms)
         head = replace(
             head,
             before=slot.before,
@@ -210,7 +210,9 @@ class ServiceProgram:
         )
         return SlotEntry(slot, tuple(outcomes), head, None)
 
-    async def _ends(self, head: ServiceHead, messages: Sequence[ServiceMessage], slot: MessageSlot) -> list[AppEnd]:
+    async def _run_batch(
+        self, head: ServiceHead, messages: Sequence[ServiceMessage], slot: MessageSlot
+    ) -> list[AppEnd]:
         release, state = self.release(head), state_of(head)
         if release is None or release.kind == "site":
             return [AppEnd(NO_WRITES if release else NO_RELEASE, state)] * len(messages)
@@ -226,7 +228,7 @@ class ServiceProgram:
     def _seed(self, number: int) -> bytes:
         return self.key.keyed("message seed", number.to_bytes(8, "big"))
 
-    async def _switched(
+    async def _switch_release(
         self, head: ServiceHead, message: ServiceMessage, now: Millis, decided: AppEnd | None = None
     ) -> tuple[ServiceHead, list[AppEnd]]:
         order, state = order_in(message), state_of(head)
@@ -263,7 +265,7 @@ class ServiceProgram:
         letters = tuple(ServiceLetter(service, number, *letter) for letter in end.letters)
         return MessageOutcome(answered, end.reply, end.state.folder, Fuel(end.fuel), end.log, events, letters)
 
-    def _after(self, head: ServiceHead, message: ServiceMessage, end: AppEnd, now: Millis) -> ServiceHead:
+    def _advance_head(self, head: ServiceHead, message: ServiceMessage, end: AppEnd, now: Millis) -> ServiceHead:
         tick_ms, release = head.tick_ms, self.release(head)
         if message.origin == "timer" and release is not None:
             # A late tick does not delay the following ones, but missed ticks are skipped.
@@ -282,7 +284,7 @@ class ServiceProgram:
         )
 
 
-def _runs_of(messages: Sequence[ServiceMessage]) -> Iterator[list[ServiceMessage]]:
+def _split_batches(messages: Sequence[ServiceMessage]) -> Iterator[list[ServiceMessage]]:
     """Split messages into batches. Each order of the owner and each upload is a batch of its own."""
     for is_alone, group in groupby(messages, lambda one: one.origin == "owner" or one.request.chunked is not None):
         run = list(group)

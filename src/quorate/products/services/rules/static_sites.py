@@ -65,23 +65,25 @@ def page_of(pieces: Pieces, folder: Digest, request: WebRequest) -> SitePage:
     as_folder = [[*names, INDEX]]
     as_page = [[*names[:-1], f"{names[-1]}.html"]] if names else []
     has_slash = path.endswith("/")
-    for place in as_folder + as_page if has_slash else [names, *as_folder, *as_page]:
-        if (item := file_at(place)) is None:
+    for candidate in as_folder + as_page if has_slash else [names, *as_folder, *as_page]:
+        if (item := file_at(candidate)) is None:
             continue
-        if has_slash == (place in as_folder):
-            return _asked_part(item, request, FOR_A_YEAR if has_content_hash("/".join(place)) else ASK_AGAIN)
+        if has_slash == (candidate in as_folder):
+            return _serve_file(item, request, FOR_A_YEAR if has_content_hash("/".join(candidate)) else ASK_AGAIN)
         # Add or remove the final slash, so that relative links work. The location is rebuilt from the path's segments,
         # because a browser would take `//name/` for another host.
         location = f"/{quote('/'.join(names))}{'' if has_slash else '/'}{mark}{query}"[:LINE_CHARACTERS_MAX]
         moved = _with(sentence(308, "this is a page" if has_slash else "this is a folder"), "location", location)
         return SitePage(_with(moved, ASK_AGAIN.name, ASK_AGAIN.value))
-    return _missing(file_at, names, request)
+    return _serve_missing(file_at, names, request)
 
 
-def _missing(file_at: Callable[[Sequence[str]], FolderItem | None], names: list[str], request: WebRequest) -> SitePage:
+def _serve_missing(
+    file_at: Callable[[Sequence[str]], FolderItem | None], names: list[str], request: WebRequest
+) -> SitePage:
     not_found = file_at([NOT_FOUND])
     if _is_deep_link(names, request) and (item := file_at([FALLBACK]) or (None if not_found else file_at([INDEX]))):
-        return _asked_part(item, request, ASK_AGAIN)
+        return _serve_file(item, request, ASK_AGAIN)
     if not_found:
         return _page(404, not_found, request, range(not_found.size_bytes), [ASK_AGAIN])
     return SitePage(sentence(404, "this site has no such file"))
@@ -121,9 +123,9 @@ def _file_at(pieces: Pieces, folder: Digest, names: Sequence[str]) -> FolderItem
     return None if item.is_folder else item
 
 
-def _asked_part(item: FolderItem, request: WebRequest, caching: WebHeader) -> SitePage:
+def _serve_file(item: FolderItem, request: WebRequest, caching: WebHeader) -> SitePage:
     size, tag = item.size_bytes, f'"{item.piece.hex()}"'
-    part = _range_in(header_of(request, "range"), size) if header_of(request, "if-range") in ("", tag) else None
+    part = _parse_range(header_of(request, "range"), size) if header_of(request, "if-range") in ("", tag) else None
     shrinks = size >= GZIP_BYTES_MIN and is_compressible(item.name)
     is_gzipped = shrinks and part is None and accepts_gzip(header_of(request, "accept-encoding"))
     # Ranges refer to uncompressed bytes. A weak ETag stops clients from resuming a compressed download with a range.
@@ -141,7 +143,7 @@ def _asked_part(item: FolderItem, request: WebRequest, caching: WebHeader) -> Si
     return _page(206, item, request, part, (*known, WebHeader("content-range", f"bytes {part[0]}-{part[-1]}/{size}")))
 
 
-def _range_in(header: str, size: int) -> range | None:
+def _parse_range(header: str, size: int) -> range | None:
     """Parse a Range header. Return None for an unsupported one, such as several ranges: the whole file is then sent."""
     first, last = found.groups() if (found := _RANGE.fullmatch(header)) else ("", "")
     if not first:

@@ -17,7 +17,7 @@ AHEAD_BYTES_MAX = MIB
 
 
 @dataclass
-class _Told:
+class _Report:
     since: int
     until: int
     events: deque[NumberedEvent] = field(default_factory=deque)
@@ -33,7 +33,7 @@ class StreamMerger:
 
     def __init__(self, liars_max: int) -> None:
         self.count = 0
-        self.told: dict[NodeId, _Told] = {}
+        self.told: dict[NodeId, _Report] = {}
         self._liars_max = liars_max
 
     def wanted_of(self, member: NodeId) -> int:
@@ -45,49 +45,49 @@ class StreamMerger:
         if shown.since > wanted and not shown.is_cut:
             return False
         if shown.since > wanted or member not in self.told:
-            self.told[member] = _Told(shown.since, shown.since)
-        told = self.told[member]
-        if told.size_bytes > AHEAD_BYTES_MAX:
+            self.told[member] = _Report(shown.since, shown.since)
+        report = self.told[member]
+        if report.size_bytes > AHEAD_BYTES_MAX:
             return True
         wanted = max(wanted, shown.since)
         for event in shown.events:
             if wanted <= event.number < shown.until:
-                told.events.append(event)
-                told.size_bytes += EVENT_BYTES + len(event.data)
+                report.events.append(event)
+                report.size_bytes += EVENT_BYTES + len(event.data)
                 wanted = event.number + 1
-        told.until = max(told.until, shown.until)
+        report.until = max(report.until, shown.until)
         return True
 
     @property
     def reached(self) -> int | None:
         """A message count that at least one honest member has reached."""
-        ends = sorted((told.until for told in self.told.values()), reverse=True)
+        ends = sorted((report.until for report in self.told.values()), reverse=True)
         return ends[self._liars_max] if len(ends) > self._liars_max else None
 
     def skip_lost(self) -> bool:
         """Skip to the first message whose events enough members still have. Return whether any were skipped."""
         if (reached := self.reached) is None:
             return False
-        start = min(reached, sorted(told.since for told in self.told.values())[self._liars_max])
+        start = min(reached, sorted(report.since for report in self.told.values())[self._liars_max])
         was, self.count = self.count, max(self.count, start)
         return self.count > was
 
     def agreed(self) -> Iterator[NumberedEvent]:
         """Yield the events that have become decided."""
-        while len(tellers := self._tellers()) > self._liars_max:
-            quiet_until = sorted((told.quiet_until for told in tellers), reverse=True)[self._liars_max]
+        while len(reports := self._list_covering()) > self._liars_max:
+            quiet_until = sorted((report.quiet_until for report in reports), reverse=True)[self._liars_max]
             if quiet_until > self.count:
                 self.count = quiet_until
                 continue
-            said = Counter(told.events[0] for told in tellers if told.quiet_until == self.count)
-            event, count = said.most_common(1)[0]
+            votes = Counter(report.events[0] for report in reports if report.quiet_until == self.count)
+            event, count = votes.most_common(1)[0]
             if count <= self._liars_max:
                 return
             self.count += 1
             yield event
 
-    def _tellers(self) -> list[_Told]:
-        for told in self.told.values():
-            while told.events and told.events[0].number < self.count:
-                told.size_bytes -= EVENT_BYTES + len(told.events.popleft().data)
-        return [told for told in self.told.values() if told.since <= self.count < told.until]
+    def _list_covering(self) -> list[_Report]:
+        for report in self.told.values():
+            while report.events and report.events[0].number < self.count:
+                report.size_bytes -= EVENT_BYTES + len(report.events.popleft().data)
+        return [report for report in self.told.values() if report.since <= self.count < report.until]

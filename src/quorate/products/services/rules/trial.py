@@ -29,7 +29,7 @@ PAGE_BYTES, LINKS_MAX = 256 * KIB, 200
 SAID_CHARACTERS = 600
 FAILURES = (500, 507)
 _NO_DATA = re.compile(r"(\.log|\.pid|-wal|-shm|-journal)$|(^|/)(\.quorate-|logs/|logs?\.txt$)")
-_OF_DJANGO = "_quorate_app.for_django:migrate"
+_DJANGO_MIGRATION = "_quorate_app.for_django:migrate"
 _LINK = re.compile(r"""<a\s[^<>]{0,200}?href=["']([^"'#\s]{1,200})""")
 _ERROR = re.compile(r"[\w.]{0,100}(Error|Exception|NotFound|DoesNotExist)\b")
 
@@ -103,8 +103,8 @@ class Trial:
         before = await self._tables(head.release if self._can_survey(head.release) else self._release, state_of(head))
         after = await self._tables(self._release, state)
         if before is None or after is None:
-            told = self._warnings if state.folder == head.state else self._harms
-            told.append("the rows could not be counted within --fuel")
+            findings = self._warnings if state.folder == head.state else self._harms
+            findings.append("the rows could not be counted within --fuel")
             return
         self._compare_tables(before, after)
         release, databases = read_release(pieces, self._release), {file for file, _ in before}
@@ -117,14 +117,14 @@ class Trial:
         if cut := [path for path, size in changed.items() if path not in files or files[path].size_bytes < size]:
             self._harms.append(f"its start cuts {', '.join(cut)}")
         # --migrate may be repeated by accident, from the shell's history. Django tracks its own migrations.
-        is_repeated = release.migrate in migrations and release.migrate not in ("", _OF_DJANGO)
+        is_repeated = release.migrate in migrations and release.migrate not in ("", _DJANGO_MIGRATION)
         if is_repeated and self._release != head.former and state.folder != head.state:
             await self._check_repetition(release.migrate, state, before, after, list(changed))
 
     def _compare_tables(self, before: _Tables, after: _Tables) -> None:
         lost = [(old, old.rows - after.get(key, old).rows) for key, old in before.items()]
-        if said := [f"{count:,} of {old.rows:,} in {old.name}" for old, count in lost if count > 0]:
-            self._harms.append(f"its start deletes rows: {', '.join(said)}")
+        if losses := [f"{count:,} of {old.rows:,} in {old.name}" for old, count in lost if count > 0]:
+            self._harms.append(f"its start deletes rows: {', '.join(losses)}")
         added = [new for key, new in after.items() if key not in before]
         for key, old in before.items():
             if key in after:
@@ -152,8 +152,8 @@ class Trial:
             if any(
                 checksum and new.checksums.get(name, checksum) != checksum for name, checksum in old.checksums.items()
             ):
-                told = self._warnings if new.rows > old.rows else self._harms  # new rows alone change a checksum
-                told.append(f"{migration} has run before, and now changes the rows of {old.name}")
+                findings = self._warnings if new.rows > old.rows else self._harms  # new rows alone change a checksum
+                findings.append(f"{migration} has run before, and now changes the rows of {old.name}")
 
     async def _tables(self, release: Digest | None, state: AppState) -> _Tables | None:
         end = await self._get(release, state, OWN_PATHS + "tables", "owner")
@@ -179,8 +179,8 @@ class Trial:
         errors = list(filter(_ERROR.match, end.log.decode(errors="replace").splitlines()))
         why = errors[-1] if errors else _text(end.reply)[:200]
         if old < (500 if end.reply.status in FAILURES else 400):
-            told = self._harms if end.reply.status >= 500 else self._warnings
-            told.append(f"GET {path} gives {end.reply.status}, and gave {old} before: {why}")
+            findings = self._harms if end.reply.status >= 500 else self._warnings
+            findings.append(f"GET {path} gives {end.reply.status}, and gave {old} before: {why}")
         elif end.reply.status in FAILURES:
             hint = "; --migrate MODULE:FUNCTION can make the tables" if "no such table" in why else ""
             self._warnings.append(f"GET {path} gives {end.reply.status}: {why}{hint}")
@@ -212,10 +212,10 @@ class Trial:
 
 def describe_failed_import(reply: WebReply) -> str:
     """Return why a native app failed its second import, which follows its start and serves requests, or ""."""
-    said = reply.body[:FAULT_BYTES].decode(errors="replace").strip()
-    if reply.status < 500 or not said.startswith(IMPORT_FAILED):
+    text = reply.body[:FAULT_BYTES].decode(errors="replace").strip()
+    if reply.status < 500 or not text.startswith(IMPORT_FAILED):
         return ""
-    return f"on a second import, {said.removeprefix(IMPORT_FAILED)}"
+    return f"on a second import, {text.removeprefix(IMPORT_FAILED)}"
 
 
 def _lost_columns(old: _Table, new: _Table) -> list[str]:

@@ -70,7 +70,9 @@ def reply_of(output: bytes, call: AppCall) -> web.WebReply:
     """Parse a program's CGI output. Raises GuestStopped if it is invalid or too large."""
     end = _HEAD_END.search(output, 0, web.HEADERS_BYTES_MAX)
     if end is None:
-        raise _wrong(f"must begin with up to {web.HEADERS_BYTES_MAX:,} bytes of headers and an empty line, as in CGI")
+        raise _reply_error(
+            f"must begin with up to {web.HEADERS_BYTES_MAX:,} bytes of headers and an empty line, as in CGI"
+        )
     if len(output) - end.end() > body_bytes_max(call):
         raise GuestStopped(RunStatus.OUTPUT_LIMIT)
     headers = [_header(line) for line in output[: end.start()].decode("latin-1").split("\n")]
@@ -79,21 +81,23 @@ def reply_of(output: bytes, call: AppCall) -> web.WebReply:
     if stated.startswith("101"):
         raise GuestStopped(RunStatus.NONZERO_EXIT, NO_WEBSOCKET)
     if not (status := _STATUS.fullmatch(stated)):
-        raise _wrong("must have a status from 200 to 599")
+        raise _reply_error("must have a status from 200 to 599")
     dropped = ("status", *web.HOP_HEADERS, *(() if call.request.method == "HEAD" else ("content-length",)))
     kept = [one for one in headers if one.name not in dropped]
     kept = [one for one in kept if one.name == web.TICKS_HEADER or not one.name.startswith(OWN_HEADERS)]
     if len(kept) > web.HEADERS_MAX:
-        raise _wrong(f"may have {web.HEADERS_MAX} headers, and has {len(kept)}")
+        raise _reply_error(f"may have {web.HEADERS_MAX} headers, and has {len(kept)}")
     return web.WebReply(int(status[1]), tuple(kept), output[end.end() :])
 
 
 def _header(line: str) -> web.WebHeader:
     found = _HEADER.fullmatch(line)
     if found is None or len(value := found[2].strip(" \t")) > web.LINE_CHARACTERS_MAX:
-        raise _wrong(f"has a header that is not `Name: value` in one line of up to {web.LINE_CHARACTERS_MAX:,} bytes")
+        raise _reply_error(
+            f"has a header that is not `Name: value` in one line of up to {web.LINE_CHARACTERS_MAX:,} bytes"
+        )
     return web.WebHeader(found[1].lower(), value)
 
 
-def _wrong(what: str) -> GuestStopped:
+def _reply_error(what: str) -> GuestStopped:
     return GuestStopped(RunStatus.NONZERO_EXIT, f"the reply of the app {what}")

@@ -102,20 +102,20 @@ class AppMachine(WasmtimeEngine):
         try:
             task, enter = self._wasi_request(call) if self._image is None else self._python_request(call, self._image)
             visit = self._visit(task, state, call.seed)
-            ended = self._entered(visit, enter)
-            if self._asks_again(visit, ended):
+            ended = self._run_guest(visit, enter)
+            if self._wants_retry(visit, ended):
                 spent = ended.fuel_used
                 visit = self._visit(replace(task, limits=replace(task.limits, fuel=fuel - spent)), state, call.seed)
-                ended = self._entered(visit, enter)
+                ended = self._run_guest(visit, enter)
                 ended = replace(ended, fuel_used=spent + ended.fuel_used)
             fuel = ended.fuel_used
             return self._end(visit, ended, call, state), ""
         except GuestStopped as stop:
             failure = self._failure(stop, call)
-        except (UserError, MalformedBytes) as fault:
-            failure = AppFailed(f"the program cannot be used: {fault}")
-        except AppFailed as fault:
-            failure = fault
+        except (UserError, MalformedBytes) as error:
+            failure = AppFailed(f"the program cannot be used: {error}")
+        except AppFailed as error:
+            failure = error
         log = f"quorate: {failure.why}\n".encode()
         if visit is not None:
             visit.session.streams.remark(failure.why)
@@ -132,14 +132,14 @@ class AppMachine(WasmtimeEngine):
     def image_parts(self) -> Iterator[bytes]:
         """Import the app, and yield the instance's memory in parts. Raises AppFailed or HostFault."""
         try:
-            visit = self._begun()
+            visit = self._start_python()
             if self._release.edition == 1:
                 visit = self._imported_in_edition_1(visit)
         except GuestStopped as stop:
             slow = f"its import takes more than {self._fuel(None):,} fuel; does it loop, or start a server?"
             raise AppFailed(slow) if stop.status is RunStatus.OUT_OF_FUEL else self._failure(stop, None) from None
-        except MalformedBytes as fault:
-            raise AppFailed(f"the program cannot be used: {fault}") from None
+        except MalformedBytes as error:
+            raise AppFailed(f"the program cannot be used: {error}") from None
         if _has_open_files(visit):
             raise AppFailed("a library keeps a file open after its import")
         assert self.memory.own is not None
@@ -152,15 +152,15 @@ class AppMachine(WasmtimeEngine):
         return bytes(self._wasi.session.streams.log[-MESSAGE_LOG_BYTES_MAX:]) if self._wasi.session else b""
 
     def _imported_in_edition_1(self, visit: AppVisit) -> AppVisit:
-        modules = self._prepared(visit, "start()")
+        modules = self._call_harness(visit, "start()")
         assert isinstance(visit.tree, AppTree)
         if visit.tree.state.is_read or visit.tree.tmp.entries or _has_open_files(visit):
-            visit = self._begun()
-            self._prepared(visit, f"preload({modules!a})")
-        self._prepared(visit, "finish()")
+            visit = self._start_python()
+            self._call_harness(visit, f"preload({modules!a})")
+        self._call_harness(visit, "finish()")
         return visit
 
-    def _asks_again(self, visit: AppVisit, ended: RunEnd) -> bool:
+    def _wants_retry(self, visit: AppVisit, ended: RunEnd) -> bool:
         has_returned = ended.status is RunStatus.SUCCESS and not visit.session.ending
         is_shipped = self._image is not None and self._release.edition > 1
         return is_shipped and has_returned and visit.session.streams.output == _AGAIN
@@ -248,7 +248,7 @@ class AppMachine(WasmtimeEngine):
         self._store.set_fuel(session.meter.fuel_left)
         return AppVisit(session, tree)
 
-    def _entered(self, visit: AppVisit, enter: Callable[[], int]) -> RunEnd:
+    def _run_guest(self, visit: AppVisit, enter: Callable[[], int]) -> RunEnd:
         assert self._store is not None
         session, limits = visit.session, visit.session.task.limits
         clean_bytes, self._clean_bytes = self._clean_bytes, 0
@@ -276,19 +276,19 @@ class AppMachine(WasmtimeEngine):
             return 1
         return int(call_export(self._store, self._python, "turn", (pointer, len(data)), 1).i32 != 0)
 
-    def _begun(self) -> AppVisit:
+    def _start_python(self) -> AppVisit:
         """Start a new Python and load the harness. The random seed is the encoded release, which visitors lack."""
         self._new_python()
         release = self._release
         visit = self._visit(self._task(None, b"", NO_WORKSPACE), AppState(EMPTY_FOLDER, 0), encode(release))
         environment = (*self._runtime.environment, *ENVIRONMENT, NO_OWN_SERVER, *release.environment)
         begin = _BEGIN if release.edition == 1 else f"{_IMPORT_SHIPPED}; {_SHIPPED}.prepare"
-        self._output(visit, self._entered(visit, partial(self._turn, f"{begin}({release.entry!a}, {environment!a})")))
+        self._output(visit, self._run_guest(visit, partial(self._turn, f"{begin}({release.entry!a}, {environment!a})")))
         return visit
 
-    def _prepared(self, visit: AppVisit, call: str) -> str:
+    def _call_harness(self, visit: AppVisit, call: str) -> str:
         visit.session.streams.output.clear()
-        ended = self._entered(visit, partial(self._turn, f"{_MODULE}.{call}"))
+        ended = self._run_guest(visit, partial(self._turn, f"{_MODULE}.{call}"))
         return self._output(visit, ended).decode(errors="replace")
 
     def _output(self, visit: AppVisit, ended: RunEnd) -> bytes:
