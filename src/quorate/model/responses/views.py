@@ -145,7 +145,7 @@ class JobView(msgspec.Struct, frozen=True):
     runs: int | None = None
 
     def __post_init__(self) -> None:
-        """Copy `doing` into `phase`, which a node of release 0.2.0 omits."""
+        """`phase` equals `doing`. A node of release 0.2.0 omits it."""
         msgspec.structs.force_setattr(self, "phase", self.doing)
 
     @property

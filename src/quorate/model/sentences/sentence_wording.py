@@ -1,4 +1,4 @@
-"""The two wordings of a sentence: the frozen one that is stored and compared, and the one that people are shown."""
+"""The two wordings of a sentence: `CARRIED` is frozen, stored and compared, and `SHOWN` is displayed to people."""
 
 from quorate.model.sentences.frozen_sentences import OF_DIALS, SENTENCES
 
@@ -11,7 +11,7 @@ _CONTAINER_BILL = (
 )
 
 REWORDED: dict[str, str] = {
-    # The trust list of a job
+    # The trust assumptions in a job's receipt
     "validators": (
         "Validators order the ledger of network {network} and set its time. {tolerance} Those with over a third of "
         "the stake could steer the draw. Such a group of current or former validators could sign a false history; the "
@@ -52,12 +52,12 @@ REWORDED: dict[str, str] = {
     "split_obfuscate": (
         "Mode obfuscate adds no noise and guarantees nothing. Anybody who has the model can check a guess of the input."
     ),
-    # Members that computed together
+    # Jobs on secret shares
     "session_odds": (
         "If {colluders} of these {pool} neighbourhoods (groups of operators) collude, they can read the data of "
         "{percent} % of such jobs, at equal weights."
     ),
-    # The trust list of a service
+    # The trust assumptions in a service's receipt
     "service_members": (
         "At most one of {operators} is assumed to lie. Two together could make the service give two different "
         "responses."
@@ -116,8 +116,8 @@ WITHOUT_ENGINE: dict[str, str] = {
     "native": "The members ran the script natively, without an engine. They may have run different kernels.",
     "pinned_container": "The members ran the image natively, without an engine. They may have run different kernels.",
 }
-"""What is shown in place of the sentence `engine`, by the kind of program. Up to protocol 10, an agreement names a
-WebAssembly engine for these kinds too, and a receipt must carry that sentence, although no member uses the engine."""
+"""What is shown in place of the sentence `engine`, by kind of program. Up to protocol 10, an agreement names a
+WebAssembly engine for these kinds too, so a receipt must contain that sentence although no member uses the engine."""
 
 
 class Wording(dict[str, str]):

@@ -1,7 +1,7 @@
-"""The sentences about members that a node cannot reach. It cannot see whether they are down or behind NAT."""
+"""Messages about providers that a node cannot reach. The node cannot tell whether they are down or behind NAT."""
 
 UNREACHABLE = "unreachable"
-"""The rule of matching that leaves them out."""
+"""The name of the matching rule that excludes unreachable providers."""
 NO_PROVIDERS = "no provider has a standing offer; fix: quorate network invite at a governor; a vote needs three"
 NAT_ADVICE = (
     "two machines behind two NATs cannot connect without hubs, so put them and the ledger into WireGuard or Tailscale"
@@ -9,5 +9,5 @@ NAT_ADVICE = (
 
 
 def out_of_reach(count: int) -> str:
-    """Continues a sentence about the providers that can run a job."""
+    """Return a clause about `count` unreachable providers, to append to a sentence about those that can run a job."""
     return f", and {count} more cannot be reached (if they are running: {NAT_ADVICE})" if count else ""

@@ -1,7 +1,5 @@
-"""How the fields of a type lie in its one byte form: the heads of CBOR (RFC 8949, section 3), the order of entries, and
-which types a field may have. Writing (`model/serialization/encoding.py`) and reading
-(`model/serialization/decoding.py`) share it.
-"""
+"""The canonical CBOR layout of a type, shared by `encoding.py` and `decoding.py`: item heads (RFC 8949, section 3), the
+order of map entries, and the allowed field types. A *later* field is one that a later protocol added (`Since`)."""
 
 from __future__ import annotations
 
@@ -18,12 +16,12 @@ from quorate.model.protocols import Since
 UNSIGNED, NEGATIVE, BYTES, TEXT, ARRAY, MAP = 0x00, 0x20, 0x40, 0x60, 0x80, 0xA0
 FALSE, TRUE, NULL = b"\xf4", b"\xf5", b"\xf6"
 WORD_BYTES_MAX = 23
-"""Longest word of a field that holds one of several: its head is one byte."""
+"""The maximum length of a string in a Literal or enum field, so that its head is one byte."""
 _pack_1, pack_2, pack_4, _pack_8 = (Struct(form).pack for form in (">BB", ">BH", ">BI", ">BQ"))
 
 
 def head(major: int, size: int) -> bytes:
-    """The shortest head of a major type (RFC 8949, section 3)."""
+    """Return the shortest head for an item of this major type and size (RFC 8949, section 3)."""
     if size < 24:
         return bytes((major | size,))
     if size < 1 << 8:
@@ -43,21 +41,21 @@ def write_text(value: str) -> bytes:
 
 
 def exact_size(info: inspect.Type) -> int | None:
-    """The only length that bytes of this type have, if there is only one."""
+    """Return the length of a fixed-length bytes type, or None for any other type."""
     if isinstance(info, inspect.BytesType) and info.min_length == info.max_length:
         return info.min_length
     return None
 
 
 def bounds_of(info: inspect.IntType) -> tuple[int, int]:
-    """The least and the most of an integer. Without a bound, it has 64 bits with a sign."""
+    """Return the minimum and maximum of an integer type. A missing bound is that of a signed 64-bit integer."""
     least = info.ge if info.gt is None else info.gt + 1
     most = info.le if info.lt is None else info.lt - 1
     return -(2**63) if least is None else least, 2**63 - 1 if most is None else most
 
 
 def optional_part(info: inspect.UnionType) -> inspect.Type:
-    """What an optional field holds when it is not None. Values have no other unions."""
+    """Return X for the type `X | None`. Raise TypeError for any other union, which values may not use."""
     parts = [part for part in info.types if not isinstance(part, inspect.NoneType)]
     if len(parts) != 1 or len(info.types) != 2:
         raise TypeError("values have no unions but with None")
@@ -65,7 +63,7 @@ def optional_part(info: inspect.UnionType) -> inspect.Type:
 
 
 def words_of(info: inspect.Type) -> list[str]:
-    """The words that a field of one of several words may hold."""
+    """Return the allowed strings of a Literal or enum type. Raise TypeError for any other type."""
     words: list[Any] = []
     if isinstance(info, inspect.EnumType):
         words = list(info.cls)
@@ -77,14 +75,14 @@ def words_of(info: inspect.Type) -> list[str]:
 
 
 class MapEntry(NamedTuple):
-    """One entry of a map: the bytes of its key, with the whole entry if that is constant, and else its field."""
+    """One entry of a map. `constant` is the encoded key of `field`, or the whole entry if `field` is None."""
 
     constant: bytes
     field: inspect.Field | None
 
     @property
     def is_later(self) -> bool:
-        """Whether the entry is left out while its field has the default."""
+        """Whether the entry is omitted when its field has the default value."""
         return self.field is not None and not self.field.required
 
 
@@ -92,8 +90,8 @@ _DEFERRED: list[Callable[[], object]] = []
 
 
 def defer(scope: dict[str, Any], name: str, make: Callable[[], Callable[..., Any]]) -> str:
-    """Puts the function that `make` returns into the `scope` of generated code, but makes it only at its first call.
-    Generating code is slow, and a short command never meets most optional parts of a type. Returns `name`."""
+    """Put a stub into the `scope` of generated code under `name`, and return `name`. The stub calls `make` to build the
+    real function on first use, because generating code is slow and a short command never needs most of it."""
 
     def made() -> Callable[..., Any]:
         function = scope[name] = make()
@@ -119,7 +117,7 @@ def described(kind: type[msgspec.Struct]) -> inspect.StructType:
 
 
 def _remember(info: inspect.Type) -> None:
-    """Describing a type describes all its parts. That is slow, so they are kept too."""
+    """Cache the description of a type and of all types nested in it, because `inspect.type_info` is slow."""
     parts: tuple[inspect.Type, ...] = ()
     if isinstance(info, inspect.StructType) and info.cls not in _DESCRIBED:
         _DESCRIBED[info.cls], parts = info, tuple(field.type for field in info.fields)
@@ -133,14 +131,14 @@ def _remember(info: inspect.Type) -> None:
 
 @cache
 def later_fields(kind: type[msgspec.Struct]) -> Mapping[str, int]:
-    """The protocol that brought each field with a default. Raises TypeError if one is not a proper later field."""
+    """Map each field with a default to the protocol that added it. Raise TypeError if such a field is invalid."""
     found: dict[str, int] = {}
     for field in described(kind).fields:
         if field.required:
             continue
         hint = get_type_hints(kind, include_extras=True)[field.name]
         marks = [mark for mark in getattr(hint, "__metadata__", ()) if isinstance(mark, Since)]
-        # msgspec knows a default by its identity, when it leaves it out of JSON and of rows.
+        # msgspec compares by identity when it omits a default, so the default must be an interned object.
         is_one_object = field.default in (None, b"", "", ()) or field.default in range(256)
         if not marks or not is_one_object:
             raise TypeError(f"{kind.__name__}.{field.name} needs Since, and an empty or small default")
@@ -149,8 +147,8 @@ def later_fields(kind: type[msgspec.Struct]) -> Mapping[str, int]:
 
 
 def entries_of(info: inspect.StructType, extra: dict[str, int]) -> list[MapEntry]:
-    """The entries of a struct in their order: its fields, its `type` tag if it has one, and `extra`. The order is that
-    of encoded keys, bytewise; for text keys that is length first."""
+    """Return a struct's map entries: its fields, its `type` tag if it has one, and `extra`. They are sorted bytewise by
+    encoded key, which for text keys means shortest first."""
     found = {key: MapEntry(write_text(key) + head(UNSIGNED, number), None) for key, number in extra.items()}
     if info.tag is not None:
         found[str(info.tag_field)] = MapEntry(write_text(str(info.tag_field)) + write_text(str(info.tag)), None)

@@ -1,15 +1,14 @@
-"""The only encoding of values: deterministic CBOR (RFC 8949 section 4.2.1), one byte form per value.
+"""The only encoding of values: deterministic CBOR (RFC 8949 section 4.2.1), with exactly one encoding per value.
 
 A value is a CBOR map with text keys: its fields, `type` (its type tag) and `v` (the version of the encoding). Floats,
 tags, simple values other than true, false and null, indefinite lengths, duplicate keys and trailing bytes are not
-allowed. `cbor2` sorts keys length first (RFC 7049); for text keys that order and the bytewise order of RFC 8949 are the
-same. A field that came with a later protocol is left out at its default, and refused if it is written out with it.
+allowed. `cbor2` sorts keys length first (RFC 7049); for text keys that equals the bytewise order of RFC 8949. A field
+that a later protocol added must be omitted when it has its default value.
 
-Decoding is strict: the size is checked first, then the bytes are read as the one form that their type has
-(`model/serialization/decoding.py`). If that fails, `cbor2` decodes the bytes, and they are converted to the value's
-types, encoded again and compared, to name the fault. Tags and map keys that are not text are refused while reading,
-because attackers could use them: shared references (tags 28 and 29) can turn a megabyte into a gigabyte, and keys with
-equal hashes take quadratic time.
+Decoding is strict. The size is checked first, then a generated reader accepts only the canonical form (`decoding.py`).
+If it fails, `cbor2` decodes the bytes, and the result is converted, encoded again and compared, to find the error. Tags
+and non-text map keys are refused while reading, because attackers could abuse them: shared references (tags 28 and 29)
+can turn a megabyte into a gigabyte, and keys with equal hashes take quadratic time.
 """
 
 import re
@@ -34,11 +33,10 @@ VERSION = 1
 DEPTH_MAX = 24
 VALUE_BYTES_MAX = 4 * MIB
 DIAGNOSED_BYTES_MAX = 64 * KIB
-"""For more bytes than this, the error does not say whether the encoding or the value is wrong. Finding out would cost
-more than the sender has spent."""
+"""Above this size, the error does not say whether the encoding or the value is wrong, because finding out would cost
+the receiver more than it cost the sender."""
 ITEMS_MAX = 1 << 20
-"""The most CBOR items in one value. Without this limit, sixteen megabytes of empty lists would take more than a
-gigabyte of memory."""
+"""The maximum number of CBOR items in one value. Without it, 16 MB of empty lists would take over 1 GB of memory."""
 
 
 _READ_AS = ContextVar("protocol", default=NEWEST)
@@ -53,9 +51,9 @@ class Value(
     gc=False,
     cache_hash=True,
 ):
-    """Base of every value that is stored, sent or signed. `size_max` is the largest size of its encoding.
-    `first_protocol` has brought it. Only later fields have defaults (`protocols.Since`). A value never changes, so it
-    is in no cycle of garbage, and its hash can be kept."""
+    """Base of every value that is stored, sent or signed. `size_max` limits the size of its encoding. `first_protocol`
+    is the protocol that introduced it. Only fields that were added later have defaults (`protocols.Since`). A value is
+    immutable, so it needs no cycle collection and its hash can be cached."""
 
     size_max: ClassVar[int] = VALUE_BYTES_MAX
     first_protocol: ClassVar[int] = OLDEST
@@ -66,7 +64,7 @@ class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
 
 
 def type_tag(kind: type[Value] | Value) -> str:
-    """The type tag of a value. It is also its domain in digests and signatures."""
+    """Return the type tag of a value, which is also its domain separator in digests and signatures."""
     tag = (kind if isinstance(kind, type) else type(kind)).__struct_config__.tag
     assert isinstance(tag, str)
     return tag
@@ -81,15 +79,15 @@ def _encoder(kind: type[Value]) -> Write:
 
 
 def prepare(kind: type[Value]) -> None:
-    """Makes the encoder and the reader of `kind` now. Otherwise they are made at their first use."""
+    """Generate the encoder and the reader of `kind` now, instead of on first use."""
     _encoder(kind)
     map_reader(kind, VERSION)
     make_deferred()
 
 
 def encode(value: Value) -> bytes:
-    """The canonical bytes of `value`. Raises MalformedBytes when they exceed the value's own size limit, InvalidField
-    for text that is not Unicode (such as a command line argument of stray bytes)."""
+    """Return the canonical bytes of `value`. Raise MalformedBytes if they exceed its size limit, and InvalidField for
+    text that is not valid Unicode (such as a command-line argument with undecodable bytes)."""
     try:
         data = _encoder(type(value))(value)
     except UnicodeEncodeError as fault:
@@ -108,9 +106,8 @@ def encode(value: Value) -> bytes:
 
 
 def decode(data: bytes, kind: type[V]) -> V:
-    """The value of type `kind` in `data`. Raises MalformedBytes for anything except its one byte form. The `field` of
-    the error is the path of the wrong field, `size`, `v` (another version) or `encoding` (the right value in another
-    form)."""
+    """Decode a value of type `kind`. Raise MalformedBytes unless `data` is its canonical encoding. The error's `field`
+    is the path of the wrong field, `size`, `v` (another version) or `encoding` (a valid value, but not canonical)."""
     value = _decoded(data, kind)
     if (protocol := _READ_AS.get()) < NEWEST and (needed := protocol_of(value)) > protocol:
         raise MalformedBytes(
@@ -125,8 +122,8 @@ def decode(data: bytes, kind: type[V]) -> V:
 
 @contextmanager
 def reading_as(protocol: int) -> Iterator[None]:
-    """Meanwhile, `decode` refuses what a release that speaks only `protocol` could not read. This is no argument,
-    because values lie as bytes inside others, and are decoded deep in the rules of the ledger."""
+    """Within the block, make `decode` refuse values that need a newer protocol than `protocol`. This is not an argument
+    of `decode`, because values are nested as bytes inside other values, and are decoded deep in the ledger's rules."""
     before = _READ_AS.set(protocol)
     try:
         yield
@@ -142,7 +139,7 @@ def _decoded(data: bytes, kind: type[V]) -> V:
             limit=f"{kind.size_max} bytes",
             evidence=data[:256],
         )
-    if len(data) > ITEMS_MAX or type(data) is not bytes:  # an item takes a byte, so in fewer there is nothing to count
+    if len(data) > ITEMS_MAX or type(data) is not bytes:  # only long data can have too many items
         return judged(data, kind)
     try:
         value, end = map_reader(kind, VERSION)(data, 0)
@@ -152,7 +149,7 @@ def _decoded(data: bytes, kind: type[V]) -> V:
 
 
 def judged(data: bytes, kind: type[V]) -> V:
-    """The slow way to decode, for bytes that the fast reader refused. It names the fault."""
+    """Decode with `cbor2`. This slow path handles data that the fast reader did not accept, and reports the error."""
     plain = _loaded(data)
     version = plain.pop("v", None) if isinstance(plain, dict) else None
     if type(version) is not int or version != VERSION:
@@ -173,7 +170,7 @@ def judged(data: bytes, kind: type[V]) -> V:
             raise MalformedBytes(
                 "the data is not the canonical form of its value", field="encoding", evidence=data[:256]
             )
-        # The bytes are canonical, but the value encodes to others. msgspec checks neither of these two faults.
+        # The CBOR is canonical, but the value encodes differently. msgspec detects neither of the two causes.
         if name := _written_default(plain, msgspec.to_builtins(value, builtin_types=(bytes,))):
             raise MalformedBytes(
                 f"{kind.__name__}: a default is written out, but the canonical encoding omits it",
@@ -189,7 +186,7 @@ def judged(data: bytes, kind: type[V]) -> V:
 
 
 def _written_default(plain: Any, proper: Any) -> str:
-    """The first key in `plain` that the proper form of its value leaves out, or an empty text."""
+    """Return the first key in `plain` that its canonical form `proper` omits, or an empty string."""
     if isinstance(plain, dict):
         found = (_written_default(item, proper[key]) if key in proper else key for key, item in plain.items())
         return next(filter(None, found), "")
@@ -199,19 +196,19 @@ def _written_default(plain: Any, proper: Any) -> str:
 
 
 def entry_in(data: bytes, key: str) -> object:
-    """The entry `key` of a map, or None. Nothing else in the map is checked. Raises MalformedBytes."""
+    """Return the entry `key` of an encoded map, or None. Raise MalformedBytes only for invalid CBOR."""
     plain = _loaded(data)
     return plain.get(key) if isinstance(plain, dict) else None
 
 
 def type_tag_in(data: bytes) -> str:
-    """The type tag of a map, or an empty text. Nothing else in the map is checked. Raises MalformedBytes."""
+    """Return the type tag of an encoded map, or an empty string. Raise MalformedBytes only for invalid CBOR."""
     found = entry_in(data, "type")
     return found if isinstance(found, str) else ""
 
 
 class _NoTags(dict[int, Callable[..., NoReturn]]):
-    """Refuses every tag. It is a dict, because cbor2 swallows a Ctrl-C while it checks the type of another mapping."""
+    """Refuses every CBOR tag. It is a dict, because cbor2 swallows Ctrl-C while it type-checks other mappings."""
 
     def __getitem__(self, tag: int) -> Callable[..., NoReturn]:
         return _refuse_tag
@@ -231,7 +228,7 @@ _FIELD_CHARS_MAX = 64
 
 
 def _require_few_items(data: bytes) -> None:
-    """Counts the items without decoding them. The decoder refuses bytes that are not CBOR."""
+    """Raise MalformedBytes if `data` has too many items. Only count them; the decoder detects invalid CBOR."""
     at = items = 0
     while at < len(data) and items <= ITEMS_MAX:
         items += 1
@@ -269,7 +266,7 @@ def _loaded(data: bytes) -> Any:
 
 
 def _require_canonical(data: bytes) -> None:
-    """Raises MalformedBytes if the encoding is wrong, not the value. Called only after an error, to find its cause."""
+    """Raise MalformedBytes if `data` is not canonical CBOR. This runs only after an error, to find its cause."""
     if len(data) > DIAGNOSED_BYTES_MAX:
         return
     try:
@@ -286,12 +283,12 @@ def _require_canonical(data: bytes) -> None:
 
 
 def misfit(fault: Exception, name: str, whole: str, data: bytes = b"") -> MalformedBytes:
-    """The error for bytes that are not of the type `name`. It names the wrong field, or else `whole`."""
+    """Convert a validation error for the type `name` into MalformedBytes, naming the wrong field, or else `whole`."""
     if isinstance(fault, InvalidField):
         said, field, limit = fault.message, fault.field, fault.limit
     else:
         place = _PLACE.fullmatch(str(fault))
-        assert place is not None  # the first part takes anything
+        assert place is not None  # the pattern matches any text
         named = _NAMED.fullmatch(place["text"])
         said, limit = place["text"], ""
         field = ".".join(part for part in (place["path"], named and named[1]) if part)

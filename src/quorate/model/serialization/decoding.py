@@ -1,16 +1,15 @@
-"""Reads the one byte form of a value straight into the value: a function written once for each type.
+"""Generates a fast reader for each type, which turns the canonical encoding directly into a value.
 
-In the canonical form everything but the contents of fields stands at places that the type alone decides. A function
-takes these places as they must be and raises `Otherwise` (or any of `OTHERWISE`) at the first byte that is anything
-else; it never says what is wrong. So it reads canonical bytes only, by construction, and needs no second encoding to
-compare with; whatever it does not read is judged by `cbor2` and `msgspec` (`model/serialization/codec.py`), which name
-the fault.
+In the canonical form, the type alone decides every byte except the contents of fields. A reader expects exactly these
+bytes, and raises one of the exceptions in `OTHERWISE` at the first difference, without a diagnosis. It therefore
+accepts only canonical bytes, and need not encode the value again to compare. `codec.py` passes all other data to
+`cbor2` and `msgspec`, which report what is wrong.
 
-That of a `DeliveryAck` is:
+This is the reader of a `DeliveryAck`, where PREFIX stands for the constant bytes up to the key `round`:
 
     def read(data, at):
         end = at + 28
-        if not (data[at:end] == b'\\xa6av\\x01dtypeldelivery_ackeround'):
+        if not (data[at:end] == PREFIX):
             raise Otherwise
         at = end
         f0 = data[at]
@@ -59,37 +58,37 @@ from quorate.model.serialization.cbor_layout import (
 )
 
 Read: TypeAlias = Callable[[bytes, int], tuple[Any, int]]
-"""From the bytes and a place in them: what is read there, and the place after it. A place beyond the end of the bytes
-says that they were cut short."""
+"""Takes bytes and an offset, and returns the item there and the next offset, which is past the end for truncated
+data."""
 
 
 class Otherwise(Exception):
-    """The bytes are not the one form of a value of this type."""
+    """The bytes are not the canonical encoding of a value of this type."""
 
 
 class _Sized(NamedTuple):
-    """A field of bytes whose number is known, and the local variable for it."""
+    """A bytes field of fixed size, and the name of its variable in the generated code."""
 
     name: str
     size: int
 
 
 OTHERWISE = (Otherwise, IndexError, KeyError, ValueError, TypeError, struct.error, InvalidField)
-"""What reading raises for bytes that are anything else: running past the end, a word that is none of the words, text
-that is not Unicode, or what the type itself refuses."""
+"""The exceptions that a reader raises for invalid data, such as truncated bytes, an unknown string in a Literal field,
+invalid UTF-8, or a value that the type's own validation refuses."""
 
 _SHORT = 24
-"""Lists of digests below this are read at once; their head is one byte."""
+"""Lists with fewer digests than this have a one-byte head, and are unpacked in one call."""
 _ANY = 1 << 64
-"""More than any list has."""
+"""The length limit of a list that declares none."""
 _EMPTY = head(ARRAY, 0)
 _WIDER = ((24, ">B", 24), (25, ">H", 1 << 8), (26, ">I", 1 << 16), (27, ">Q", 1 << 32))
 _LONG = {marker: (struct.Struct(form).unpack_from, struct.calcsize(form), least) for marker, form, least in _WIDER}
-"""For each marker of a long head how to read the number behind it, its bytes, and the least number that needs them."""
+"""For each marker of a multi-byte head: the function that unpacks its number, its width, and its canonical minimum."""
 
 
 def _number(data: bytes, at: int, marker: int) -> tuple[int, int]:
-    """The number behind a head that is too short for it."""
+    """Read the number that follows `marker` in a multi-byte head. It must use the shortest possible width."""
     unpack, width, least = _LONG[marker]
     (number,) = unpack(data, at)
     if number < least:
@@ -98,7 +97,7 @@ def _number(data: bytes, at: int, marker: int) -> tuple[int, int]:
 
 
 def _integer(data: bytes, at: int) -> tuple[int, int]:
-    """An integer that may be negative."""
+    """Read an integer that may be negative."""
     first, at = data[at], at + 1
     if first >= BYTES:
         raise Otherwise
@@ -125,8 +124,7 @@ def _sequence(read: Read, least: int, most: int) -> Read:
 
 
 def _sequence_of_size(info: inspect.Type, size: int, least: int, most: int) -> Read:
-    """Byte strings of one known size with a head of two bytes, such as the digests of a path: a short list is taken at
-    once."""
+    """Return a reader for a list of fixed-size byte strings with two-byte heads, such as digests."""
     step = 2 + size
     first, second = (bytes([byte]) for byte in head(BYTES, size))
     forms = [
@@ -150,13 +148,12 @@ def _sequence_of_size(info: inspect.Type, size: int, least: int, most: int) -> R
 
 @cache
 def map_reader(kind: type[msgspec.Struct], version: int | None = None) -> Read:
-    """Values of `kind` in the form that `encoding.map_encoder` writes; `version` is what their entry `v` must say."""
+    """Return the reader for what `encoding.map_encoder` writes for `kind`. The entry `v` must equal `version`."""
     source = _Source()
     return source.function(source.add_map(described(kind), {} if version is None else {"v": version}))
 
 
 def _reader_for(info: inspect.Type) -> Read:
-    """Reads whatever has this type."""
     match info:
         case inspect.StructType():
             return map_reader(info.cls)
@@ -170,8 +167,8 @@ def _reader_for(info: inspect.Type) -> Read:
 
 
 class _Source:
-    """The source of one function, as it grows. Fields of known size and the constants around them wait in `_run`, so
-    that one call takes them all."""
+    """Builds the source code of one reader. Consecutive fixed-size fields and constants are collected in `_run`, so
+    that one `unpack` call reads them all."""
 
     def __init__(self) -> None:
         self._scope: dict[str, Any] = {"Otherwise": Otherwise, "number": _number, "integer": _integer}
@@ -180,16 +177,16 @@ class _Source:
         self._names = (str(number) for number in count())
 
     def function(self, result: str) -> Read:
-        """The function that reads all that was added and returns `result`."""
+        """Compile and return the reader, which returns the expression `result`."""
         self._end_run()
         lines = ["def read(data, at):", *(f"    {line}" for line in self._lines), f"    return {result}, at"]
-        # The source consists of names and numbers of our own types; nothing received is ever in it.
+        # The source contains only names and numbers from our own types, and never received data.
         exec(compile("\n".join(lines), f"<reader of {result[:40]}>", "exec"), self._scope)
         read: Read = self._scope["read"]
         return read
 
     def add_map(self, info: inspect.StructType, extra: dict[str, int]) -> str:
-        """Reads a map; what is returned is the expression for its value."""
+        """Add code that reads a map, and return the expression that constructs its value."""
         entries, values = entries_of(info, extra), {}
         always, unread = sum(not entry.is_later for entry in entries), f"later{next(self._names)}"
         if always == len(entries):
@@ -209,8 +206,8 @@ class _Source:
         return f"{made}({', '.join(values[name] for name in info.cls.__struct_fields__)})"
 
     def _add_later(self, key: bytes, field: inspect.Field, unread: str) -> str:
-        """Reads a later field, if it is there. `unread` counts those that the head of the map has announced: without
-        it, an equal key of the surrounding map could be taken for this one."""
+        """Add code that reads a field that may be omitted. The variable `unread` counts how many such fields the map's
+        head still announces. Without it, an equal key of the surrounding map could be mistaken for this field."""
         name = f"f{next(self._names)}"
         read = self._reader(field.type)
         default = self._named("default", field.default)
@@ -224,7 +221,7 @@ class _Source:
         self._lines += lines
 
     def add(self, info: inspect.Type) -> str:
-        """Reads something of this type; what is returned is the expression for it."""
+        """Add code that reads an item of this type, and return the expression for it."""
         if isinstance(info, inspect.StructType):
             return self.add_map(info, {})
         if isinstance(info, inspect.TupleType):
@@ -239,7 +236,7 @@ class _Source:
         return name
 
     def _named(self, name: str, item: Any) -> str:
-        """A name of its own for something that the source uses."""
+        """Put `item` into the scope of the generated code under a unique name, and return that name."""
         unique = name + next(self._names)
         self._scope[unique] = item
         return unique
@@ -255,11 +252,11 @@ class _Source:
             self._run.append(data)
 
     def _end_run(self) -> None:
-        """Takes all that waits."""
+        """Add code that reads and checks the fields and constants collected in `_run`."""
         run, self._run = self._run, []
         if len(run) == 1:
             (constant,) = run
-            assert isinstance(constant, bytes)  # no field comes without a head before it
+            assert isinstance(constant, bytes)  # a field always follows its head, so a lone item is a constant
             self._lines += [f"end = at + {len(constant)}", *_unless(f"data[at:end] == {constant!r}"), "at = end"]
         elif run:
             sizes = [len(item) if isinstance(item, bytes) else item.size for item in run]
@@ -272,7 +269,7 @@ class _Source:
             )
 
     def _lines_of(self, info: inspect.Type, name: str) -> list[str]:
-        """Reads what has no known size into the local variable `name`."""
+        """Return the code that reads an item of variable size into the variable `name`."""
         match info:
             case inspect.IntType(multiple_of=None):
                 return _integer_lines(info, name)
@@ -299,7 +296,7 @@ def _unless(condition: str) -> list[str]:
 
 
 def _default_lines(name: str, form: bytes, default: str, read: str) -> list[str]:
-    """Something with a form of one byte that is met most often."""
+    """Return code with a fast path for the one-byte encoding `form` of a common value, such as None."""
     return [
         f"if data[at] == {form[0]}:",
         f"    {name} = {default}",
@@ -310,7 +307,7 @@ def _default_lines(name: str, form: bytes, default: str, read: str) -> list[str]
 
 
 def _head_lines(major: int, name: str) -> list[str]:
-    """The number that a head of this major type holds."""
+    """Return the code that reads the number in a head of this major type into the variable `name`."""
     if major == UNSIGNED:
         return [f"{name} = data[at]", "at += 1", f"if {name} > 23:", f"    {name}, at = number(data, at, {name})"]
     first = f"{name} = data[at] - {major}"

@@ -1,8 +1,8 @@
-"""Deterministic CBOR (RFC 8949, section 4.2.1) for the types of values: a function written once for each type.
+"""Generates a fast encoder to deterministic CBOR (RFC 8949, section 4.2.1) for each type of value.
 
-The keys of a type, their order and their bytes are known when its first value is encoded. So the function of a type is
-one expression, in which the constant bytes between two fields are one literal. It is put together as source from our
-own type definitions and nothing else. That of a `DeliveryAck` is, but for line breaks and joined literals:
+A type's keys and their order are fixed, so its encoder is one expression, in which the constant bytes between two
+fields are one literal. The source is generated on first use, in about 1.7 ms, and never contains received data. This is
+the encoder of a `DeliveryAck`, where PREFIX stands for the constant bytes up to the key `round`:
 
     def write(value):
         f0 = value.round
@@ -12,14 +12,12 @@ own type definitions and nothing else. That of a `DeliveryAck` is, but for line 
         if not len(f1) == len(f2) == len(f3) == 32:
             return write_any(value)
         return join((
-            b'\\xa6av\\x01dtypeldelivery_ackeround', INTEGERS[f0] if 0 <= f0 < 1024 else integer(f0),
+            PREFIX, INTEGERS[f0] if 0 <= f0 < 1024 else integer(f0),
             b'gnetworkX ', f1, b'iagreementX ', f2, b'mresult_digestX ', f3))
 
-`write_any` goes entry by entry; it is for values whose bytes are not as long as their type says, which nobody decodes.
-A type never holds itself. `cbor2` writes the same bytes through a general canonical mode that takes about six times as
-long; the tests check that the two are equal. The generated source never contains received data, and costs about 1.7 ms
-for each type. `decoding.py` generates readers in the same way. They accept only the canonical form, and leave all other
-input to `cbor2`, whose result is encoded again and compared.
+`write_any` is a slow fallback for invalid values, in which a fixed-size field has the wrong length. Recursive types are
+not supported. The canonical mode of `cbor2` writes the same bytes, as the tests check, but takes about six times as
+long. `decoding.py` generates readers in the same way.
 """
 
 from __future__ import annotations
@@ -59,9 +57,9 @@ Write: TypeAlias = Callable[[Any], bytes]
 
 _EMPTY = b"\x80"
 _SHORT = 64
-"""Lists of digests below this are written at once."""
+"""Lists with fewer digests than this are written with a single `join`."""
 WORD_CHARS_MAX = 128
-"""Lists of texts no longer than this hold words, the same few again and again."""
+"""List items whose type allows at most this length are names that recur often, so their encodings are cached."""
 
 
 def _heads(major: int, count: int) -> list[bytes]:
@@ -70,7 +68,7 @@ def _heads(major: int, count: int) -> list[bytes]:
 
 _INTEGERS, _BYTES_HEADS = _heads(UNSIGNED, 1024), _heads(BYTES, 4096)
 _TEXT_HEADS, _ARRAY_HEADS = _heads(TEXT, 256), _heads(ARRAY, 256)
-"""Prepared for most of what is met: keys and signatures are byte strings of up to 3,500 bytes."""
+"""Precomputed heads for common sizes. Keys and signatures are byte strings of up to 3,500 bytes."""
 
 
 def _write_integer(value: int) -> bytes:
@@ -106,7 +104,7 @@ def _sequence(write: Write) -> Write:
 
 
 def _sequence_of_size(size: int) -> Write:
-    """Byte strings of one known size, such as the digests of a path: the same head stands before each."""
+    """Return an encoder for a list of fixed-size byte strings, such as digests, which all have the same head."""
     before, write_any = head(BYTES, size), _sequence(_write_bytes)
     starts = [(_ARRAY_HEADS[count], [size] * count) for count in range(_SHORT)]
 
@@ -131,7 +129,7 @@ def _fixed_sequence(writes: list[Write]) -> Write:
 
 
 def _write_for(info: inspect.Type) -> Write:
-    """The encoder of whatever has this type."""
+    """Return the encoder for an item of this type."""
     match info:
         case inspect.IntType():
             return _write_integer
@@ -155,18 +153,18 @@ def _write_for(info: inspect.Type) -> Write:
 
 
 def _write_for_each(info: inspect.Type) -> Write:
-    """The encoder of the entries of a list."""
+    """Return the encoder for the items of a list."""
     short = isinstance(info, inspect.StrType) and (info.max_length or WORD_CHARS_MAX + 1) <= WORD_CHARS_MAX
     return _write_word if short else _write_for(info)
 
 
 def map_encoder(kind: type[msgspec.Struct], extra: dict[str, int]) -> Write:
-    """Values of `kind` as a map: its fields, its `type` tag if it has one, and the constant entries of `extra`."""
+    """Generate the encoder of `kind` as a map: its fields, its `type` tag if any, and the constants in `extra`."""
     entries = entries_of(described(kind), extra)
     source = _Source()
     source.add_map(entries, "value")
     defer(source.scope, "write_any", lambda: _entry_by_entry(entries))
-    # The source consists of names and numbers of our own types; nothing received is ever in it.
+    # The source contains only names and numbers from our own types, and never received data.
     exec(compile(source.text(), f"<encoder of {kind.__name__}>", "exec"), source.scope)
     write: Write = source.scope["write"]
     return write
@@ -186,7 +184,7 @@ def _entry_by_entry(entries: list[MapEntry]) -> Write:
 
 
 def _entry_writer(entry: MapEntry) -> Write:
-    """From a value to the key and the content of this entry. A later field at its default gives no bytes."""
+    """Return a function that encodes this entry of a value, or returns no bytes for an omitted default."""
     key, field = entry
     if field is None:
         return lambda value: key
@@ -212,11 +210,11 @@ _SCOPE: dict[str, Any] = {
     "text": write_text,
     "join": b"".join,
 }
-"""What the source of every function may name."""
+"""The names that every generated encoder may use."""
 
 
 class _Source:
-    """The source of one function, as it grows; the functions and words that it names are in `scope`."""
+    """Builds the source code of one encoder. `scope` holds the objects that the code refers to."""
 
     def __init__(self) -> None:
         self.scope = dict(_SCOPE)
@@ -244,7 +242,7 @@ class _Source:
                 self._add_field(field.type, f"{value}.{field.name}")
 
     def _later_entry(self, entry: MapEntry, value: str) -> str:
-        """The local variable with the bytes of the whole entry."""
+        """Add code that encodes an entry that may be omitted, and return the name of the variable with its bytes."""
         name = next(self._names)
         self.scope[f"write_{name}"] = _entry_writer(entry)
         assert entry.field is not None
@@ -263,7 +261,7 @@ class _Source:
             self._pieces += self._pieces_of(info, name)
 
     def _pieces_of(self, info: inspect.Type, name: str) -> list[str]:
-        """The expressions whose bytes, in a row, are the field in the local variable `name`."""
+        """Return the expressions whose concatenated bytes encode the field in the variable `name`."""
         size = exact_size(info)
         if size is not None:
             self._named_of_size.setdefault(size, []).append(name)

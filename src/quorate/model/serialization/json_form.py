@@ -1,7 +1,7 @@
 """The JSON form of values and views (docs/spec/values.md). It is never hashed or signed.
 
-Bytes are hexadecimal. An integer whose type may exceed 2^53 is a decimal string, because many readers of JSON would
-round it. msgspec does the rest; this file changes only those two kinds of fields on the way.
+Bytes are hexadecimal. An integer whose type may exceed 2^53 is a decimal string, because many JSON parsers would round
+it. This module converts only those two kinds of field; msgspec does the rest.
 """
 
 from __future__ import annotations
@@ -20,34 +20,34 @@ from quorate.model.serialization.codec import DEPTH_MAX, ITEMS_MAX, Value, encod
 from quorate.model.units import AMOUNT_MAX
 
 EXACT_MAX = 2**53 - 1
-"""The largest integer that every reader of JSON holds exactly."""
+"""The largest integer that every JSON parser represents exactly."""
 DECIMAL = re.compile(r"0|-?[1-9][0-9]{0,19}")
 
 _Change: TypeAlias = Callable[[Any], Any]
 
 
 def is_wide(least: int, most: int) -> bool:
-    """Whether integers with these bounds are strings in JSON."""
+    """Return whether integers with these bounds are strings in JSON."""
     return least < -EXACT_MAX or most > EXACT_MAX
 
 
 def to_json(item: Any, kind: Any = None) -> bytes:
-    """A list needs its `kind`, such as `list[MemberView]`."""
+    """Encode `item` as JSON. For a list, pass its `kind`, such as `list[MemberView]`."""
     return msgspec.json.encode(to_plain(item, kind or type(item)))
 
 
 def to_plain(item: Any, kind: Any) -> Any:
-    """The JSON form as dicts and lists."""
+    """Return the JSON form as dicts and lists."""
     return _change_of(kind, False)(msgspec.to_builtins(item, builtin_types=(bytes,)))
 
 
 def from_json(data: bytes, kind: Any) -> Any:
-    """Raises MalformedBytes, whose `field` is the path of the wrong field."""
+    """Decode JSON into `kind`, or raise MalformedBytes, whose `field` is the path of the wrong field."""
     return from_plain(parsed(data), kind)
 
 
 def parsed(data: bytes) -> Any:
-    """Any JSON as dicts and lists. Raises MalformedBytes."""
+    """Parse any JSON into dicts and lists, or raise MalformedBytes."""
     if len(data) > ITEMS_MAX and sum(map(data.count, b",[{")) > ITEMS_MAX:
         raise MalformedBytes(
             "the JSON has too many items", field="body", limit=f"{ITEMS_MAX} items", fix="send it in parts"
@@ -81,7 +81,7 @@ def from_plain(plain: Any, kind: Any) -> Any:
 
 
 def prepare(kind: Any) -> None:
-    """Makes the reader of `kind` now. Otherwise it is made at its first use."""
+    """Build the decoder of `kind` now, instead of on first use."""
     msgspec.json.Decoder(kind)
     _change_of(kind, True)
 
@@ -92,7 +92,8 @@ def _change_of(kind: Any, reads: bool) -> _Change:
 
 
 def _change(info: inspect.Type, path: str, reads: bool) -> _Change | None:
-    """What has to be done to a field of this type, if anything. Data of another shape passes, for msgspec to refuse."""
+    """Return the converter for a field of this type, from JSON if `reads` and else to JSON, or None if it needs
+    none."""
     match info:
         case inspect.Metadata():
             return _change(info.type, path, reads)

@@ -1,4 +1,4 @@
-"""Finds the oldest protocol that can say a value."""
+"""Finds the oldest protocol in which a value can be encoded."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from quorate.model.serialization.cbor_layout import described, later_fields
 
 
 def protocol_of(item: object) -> int:
-    """Values that lie as bytes inside `item` do not count: they are judged when they are decoded."""
+    """Return the oldest protocol that has `item`. Values nested as bytes are ignored; their own decoding checks
+    them."""
     if isinstance(item, tuple):
         return max(map(protocol_of, item), default=OLDEST)
     if not isinstance(item, msgspec.Struct):
@@ -26,7 +27,7 @@ def protocol_of(item: object) -> int:
 
 @cache
 def _growing(kind: type[msgspec.Struct]) -> tuple[tuple[str, object, int], ...]:
-    """Name, default and protocol of the fields that are later ones, or can hold some. Most types have none."""
+    """Return (name, default, protocol) for each field that a later protocol added, or that can contain such fields."""
     later = later_fields(kind)
     fields = (field for field in described(kind).fields if field.name in later or _can_grow(field.type))
     return tuple((field.name, field.default, later.get(field.name, OLDEST)) for field in fields)

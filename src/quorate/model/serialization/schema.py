@@ -15,7 +15,7 @@ from quorate.model.serialization.json_form import to_plain
 
 
 class Describer:
-    """Collects every value and view that it meets. Raises TypeError for a field that it cannot describe completely."""
+    """Collects descriptions of all values and views that it visits. Raises TypeError for an unsupported field."""
 
     def __init__(self) -> None:
         self._kinds: dict[str, type] = {}
@@ -30,7 +30,7 @@ class Describer:
         return self._form(inspect.type_info(kind), in_value=False)
 
     def field(self, field: msgspec.structs.FieldInfo) -> dict[str, Any]:
-        """A field of a view, which may have a default."""
+        """Describe a field of a view, which may have a default."""
         if field.required:
             return self.form(field.type)
         default = field.default_factory() if field.default is msgspec.NODEFAULT else field.default
@@ -48,7 +48,7 @@ class Describer:
             case inspect.IntType(multiple_of=None):
                 if in_value and (None, None) in ((info.ge, info.gt), (info.le, info.lt)):
                     raise TypeError("an integer of a value needs both bounds: use a type of model/units.py")
-                # As text, because many readers of JSON round numbers above 2^53.
+                # The bounds are strings, because many JSON parsers round numbers above 2^53.
                 least, most = map(str, bounds_of(info))
                 return {"form": "integer", "least": least, "most": most}
             case inspect.BytesType():

@@ -1,4 +1,4 @@
-"""A service on the ledger: who owns it, who runs it, who leads, and its money (docs/adr/services.md)."""
+"""The ledger's record of a service: its owner, replicas, leader and money (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from quorate.model.units import (
 COPIES_MAX = 8
 GATEWAYS_MAX = 16
 SERVICES_MAX = 64
-"""The most services of one account, and the most seats of one provider."""
+"""The maximum number of services that one account owns, and that one provider hosts."""
 ServiceStatus: TypeAlias = Literal["running", "stopped", "ended"]
 CopyCount: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=COPIES_MAX)]
 NAME_RULE = "1 to 63 lower-case letters, digits or hyphens; no hyphen first or last"
@@ -39,14 +39,14 @@ _LABEL = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 def is_service_name(text: str) -> bool:
-    """The name of a service is a label of its host name."""
+    """Return whether `text` is a valid service name, which must be usable as a DNS label."""
     return _LABEL.fullmatch(text) is not None
 
 
 class ServiceTerms(Part, frozen=True):
-    """What the owner may change. The load decides between `copies_min` and `copies_max`. The ledger pays at most
-    `spend_day_micro` in a day. A gateway may serve the service under its `domains`. If the terms name `gateways`,
-    only these nodes may bring the messages of visitors."""
+    """The settings that the owner may change. The number of read-only copies follows the load, between `copies_min` and
+    `copies_max`. The ledger pays at most `spend_day_micro` a day. A gateway may serve the service under its `domains`.
+    If `gateways` is not empty, only these nodes may forward visitors' messages."""
 
     copies_min: CopyCount
     copies_max: CopyCount
@@ -56,7 +56,7 @@ class ServiceTerms(Part, frozen=True):
 
 
 class ServiceSeat(Part, frozen=True):
-    """A member, with keys and prices of the offer that it had when it was drawn."""
+    """One replica of a service: its provider, with the keys and prices of the offer with which it was drawn."""
 
     member: Node
     operator: Word
@@ -65,10 +65,10 @@ class ServiceSeat(Part, frozen=True):
 
 
 class ServiceMeter(Part, frozen=True):
-    """What is billed: the time until `until_ms`, and `count`, `fuel` and `minutes` of a head. The last bill had
-    `stored_bytes`. The ledger has paid `day_micro` on `day`, counted in days of UTC since 1970. It has held back
-    `owed_micro`, for lack of money or for the limit of a day. From `idle_ms` on, the service was stopped, had no
-    money, or was behind with its rent; otherwise that is 0."""
+    """What has been billed so far: the time until `until_ms`, and the `count`, `fuel` and `minutes` of the history's
+    head. The last bill had `stored_bytes`. The ledger has paid `day_micro` on `day` (UTC days since 1970), and has held
+    back `owed_micro` for lack of money or because of the daily limit. `idle_ms` is the time since which the service has
+    been stopped, out of money or behind with its rent, or 0."""
 
     bills: Count
     until_ms: Ms
@@ -86,9 +86,10 @@ NO_BILLS = ServiceMeter(0, Millis(0), 0, Fuel(0), 0, 0, 0, MicroCredits(0), Micr
 
 
 class ServiceRecord(Part, frozen=True):
-    """What the ledger knows of a service. Each change raises `revision`. `key_check` tells the service's key from
-    others, and the owner derives that key from `nonce`. Members need the capabilities in `needs`. `seats` vote, and
-    `copies` only read. `term` began at `start`; if `first` is set, no other slot may follow there."""
+    """The ledger's record of a service. Each change raises `revision`. The owner derives the service's key from
+    `nonce`, and `key_check` identifies that key. Members need the capabilities in `needs`. `seats` are the voting
+    replicas, and `copies` are read-only. The leader's `term` began at `start`; if `first` is set, it is the term's
+    first slot."""
 
     service: Hash
     revision: Count
@@ -111,7 +112,7 @@ class ServiceRecord(Part, frozen=True):
 
     @property
     def needed(self) -> int:
-        """How many seats must sign: three of four, or the only one."""
+        """How many voting replicas must sign: three of four, or the only one."""
         return len(self.seats) - self.liars_max
 
     @property
@@ -120,11 +121,11 @@ class ServiceRecord(Part, frozen=True):
 
     @property
     def members(self) -> tuple[Node, ...]:
-        """Seats and copies."""
+        """The providers of all replicas, voting and read-only."""
         return tuple(seat.member for seat in (*self.seats, *self.copies))
 
     def seat_of(self, member: bytes) -> ServiceSeat | None:
-        """The seat of a member that votes."""
+        """Return the voting replica of `member`, or None."""
         return next((seat for seat in self.seats if seat.member == member), None)
 
     def seat_or_copy_of(self, member: bytes) -> ServiceSeat | None:
@@ -132,8 +133,8 @@ class ServiceRecord(Part, frozen=True):
 
 
 class OpenService(Value, frozen=True, tag="open_service"):
-    """The signer opens a service, and pays `amount_micro` into it. Its name is unique in the network. The ledger draws
-    `members`, 4 or 1, from the offers. It expires like a transfer."""
+    """Transaction: the signer opens a service with a name that is unique in the network, and pays `amount_micro` into
+    it. The ledger draws `members` providers, 4 or 1, from the offers. The transaction expires like a transfer."""
 
     network: Hash
     name: Word
@@ -147,8 +148,9 @@ class OpenService(Value, frozen=True, tag="open_service"):
 
 
 class ChangeService(Value, frozen=True, tag="change_service"):
-    """The owner pays `amount_micro` more, and may set other `terms`. A stopped service keeps its state and can run
-    again. One that has ended is gone, and its balance comes back. It expires like a transfer."""
+    """Transaction: the owner adds `amount_micro`, and may set `terms` or `status`. A stopped service keeps its state
+    and can run again. An ended service is gone, and its balance is refunded. The transaction expires like a
+    transfer."""
 
     network: Hash
     service: Hash
@@ -160,7 +162,7 @@ class ChangeService(Value, frozen=True, tag="change_service"):
 
 
 class NameLeader(Value, frozen=True, tag="name_leader"):
-    """Asks the ledger to end the term of these vows, and to name the next leader."""
+    """Asks the ledger to end the current term and name the next leader. `vows` are the view-change votes for it."""
 
     network: Hash
     service: Hash
@@ -168,7 +170,7 @@ class NameLeader(Value, frozen=True, tag="name_leader"):
 
 
 class ServiceChanged(Value, frozen=True, tag="service_changed"):
-    """Ledger event: the record of a service from `time_ms` on. Its members are told, and those that have just left."""
+    """Ledger event: the record of a service from `time_ms` on. It is sent to its members and to any that just left."""
 
     network: Hash
     record: ServiceRecord
@@ -177,7 +179,7 @@ class ServiceChanged(Value, frozen=True, tag="service_changed"):
 
 
 class AskServices(Value, frozen=True, tag="ask_services"):
-    """A node asks the ledger for the service with this id or this name, or for those that an account owns or runs."""
+    """A request for the service with this id or name, or for the services that `account` owns or hosts."""
 
     network: Hash
     service: Hash | None
@@ -187,7 +189,7 @@ class AskServices(Value, frozen=True, tag="ask_services"):
 
 
 class ServiceNews(Value, frozen=True, tag="service_news"):
-    """The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`."""
+    """The response to `AskServices`. For a single service, the proof of its last event arrives as `Proven`."""
 
     size_max = 2 * MIB
 
