@@ -49,9 +49,9 @@ def exact_size(info: inspect.Type) -> int | None:
 
 def bounds_of(info: inspect.IntType) -> tuple[int, int]:
     """Return the minimum and maximum of an integer type. A missing bound is that of a signed 64-bit integer."""
-    least = info.ge if info.gt is None else info.gt + 1
-    most = info.le if info.lt is None else info.lt - 1
-    return -(2**63) if least is None else least, 2**63 - 1 if most is None else most
+    low = info.ge if info.gt is None else info.gt + 1
+    high = info.le if info.lt is None else info.lt - 1
+    return -(2**63) if low is None else low, 2**63 - 1 if high is None else high
 
 
 def optional_part(info: inspect.UnionType) -> inspect.Type:
@@ -112,11 +112,11 @@ _DESCRIBED: dict[type, inspect.StructType] = {}
 
 def described(kind: type[msgspec.Struct]) -> inspect.StructType:
     if kind not in _DESCRIBED:
-        _remember(inspect.type_info(kind))
+        _cache_description(inspect.type_info(kind))
     return _DESCRIBED[kind]
 
 
-def _remember(info: inspect.Type) -> None:
+def _cache_description(info: inspect.Type) -> None:
     """Cache the description of a type and of all types nested in it, because `inspect.type_info` is slow."""
     parts: tuple[inspect.Type, ...] = ()
     if isinstance(info, inspect.StructType) and info.cls not in _DESCRIBED:
@@ -126,7 +126,7 @@ def _remember(info: inspect.Type) -> None:
     elif isinstance(info, inspect.VarTupleType):
         parts = (info.item_type,)
     for part in parts:
-        _remember(part)
+        _cache_description(part)
 
 
 @cache
@@ -139,8 +139,8 @@ def later_fields(kind: type[msgspec.Struct]) -> Mapping[str, int]:
         hint = get_type_hints(kind, include_extras=True)[field.name]
         marks = [mark for mark in getattr(hint, "__metadata__", ()) if isinstance(mark, Since)]
         # msgspec compares by identity when it omits a default, so the default must be an interned object.
-        is_one_object = field.default in (None, b"", "", ()) or field.default in range(256)
-        if not marks or not is_one_object:
+        is_interned = field.default in (None, b"", "", ()) or field.default in range(256)
+        if not marks or not is_interned:
             raise TypeError(f"{kind.__name__}.{field.name} needs Since, and an empty or small default")
         found[field.name] = marks[0].protocol
     return found

@@ -90,9 +90,9 @@ def encode(value: Value) -> bytes:
     text that is not valid Unicode (such as a command-line argument with undecodable bytes)."""
     try:
         data = _encoder(type(value))(value)
-    except UnicodeEncodeError as fault:
+    except UnicodeEncodeError as error:
         raise InvalidField(
-            f"the value contains {fault.object[:64]!r}, which is not valid Unicode",
+            f"the value contains {error.object[:64]!r}, which is not valid Unicode",
             field=type_tag(value),
             limit="Unicode text",
         ) from None
@@ -108,7 +108,7 @@ def encode(value: Value) -> bytes:
 def decode(data: bytes, kind: type[V]) -> V:
     """Decode a value of type `kind`. Raise MalformedBytes unless `data` is its canonical encoding. The error's `field`
     is the path of the wrong field, `size`, `v` (another version) or `encoding` (a valid value, but not canonical)."""
-    value = _decoded(data, kind)
+    value = _decode_canonical(data, kind)
     if (protocol := _READ_AS.get()) < NEWEST and (needed := protocol_of(value)) > protocol:
         raise MalformedBytes(
             f"this {type_tag(kind)} needs protocol {needed}, which is newer than the protocol version that the "
@@ -131,7 +131,7 @@ def reading_as(protocol: int) -> Iterator[None]:
         _READ_AS.reset(before)
 
 
-def _decoded(data: bytes, kind: type[V]) -> V:
+def _decode_canonical(data: bytes, kind: type[V]) -> V:
     if len(data) > kind.size_max:
         raise MalformedBytes(
             f"the data has {len(data)} bytes, which is too large for an encoded {kind.__name__}",
@@ -161,9 +161,9 @@ def judged(data: bytes, kind: type[V]) -> V:
         )
     try:
         value = msgspec.convert(plain, kind, strict=True, builtin_types=(bytes,))
-    except (msgspec.ValidationError, RecursionError, InvalidField) as fault:
+    except (msgspec.ValidationError, RecursionError, InvalidField) as error:
         _require_canonical(data)
-        raise misfit(fault, kind.__name__, type_tag(kind), data) from None
+        raise misfit(error, kind.__name__, type_tag(kind), data) from None
     if _encoder(kind)(value) != data:
         _require_canonical(data)
         if len(data) > DIAGNOSED_BYTES_MAX:
@@ -171,7 +171,7 @@ def judged(data: bytes, kind: type[V]) -> V:
                 "the data is not the canonical form of its value", field="encoding", evidence=data[:256]
             )
         # The CBOR is canonical, but the value encodes differently. msgspec detects neither of the two causes.
-        if name := _written_default(plain, msgspec.to_builtins(value, builtin_types=(bytes,))):
+        if name := _find_written_default(plain, msgspec.to_builtins(value, builtin_types=(bytes,))):
             raise MalformedBytes(
                 f"{kind.__name__}: a default is written out, but the canonical encoding omits it",
                 field=name,
@@ -185,13 +185,13 @@ def judged(data: bytes, kind: type[V]) -> V:
     return value
 
 
-def _written_default(plain: Any, proper: Any) -> str:
+def _find_written_default(plain: Any, proper: Any) -> str:
     """Return the first key in `plain` that its canonical form `proper` omits, or an empty string."""
     if isinstance(plain, dict):
-        found = (_written_default(item, proper[key]) if key in proper else key for key, item in plain.items())
+        found = (_find_written_default(item, proper[key]) if key in proper else key for key, item in plain.items())
         return next(filter(None, found), "")
     if isinstance(plain, (list, tuple)):
-        return next(filter(None, map(_written_default, plain, proper)), "")
+        return next(filter(None, map(_find_written_default, plain, proper)), "")
     return ""
 
 
@@ -261,8 +261,8 @@ def _loaded(data: bytes) -> Any:
             allow_duplicate_keys=False,
             strict_hashable_types=True,
         )
-    except (cbor2.CBORError, ValueError, TypeError, RecursionError, OverflowError) as fault:
-        raise MalformedBytes(f"the data is not CBOR: {fault}", field="encoding", evidence=data[:256]) from None
+    except (cbor2.CBORError, ValueError, TypeError, RecursionError, OverflowError) as error:
+        raise MalformedBytes(f"the data is not CBOR: {error}", field="encoding", evidence=data[:256]) from None
 
 
 def _require_canonical(data: bytes) -> None:
@@ -271,9 +271,9 @@ def _require_canonical(data: bytes) -> None:
         return
     try:
         again = cbor2.dumps(_loaded(data), canonical=True)
-    except (cbor2.CBORError, ValueError, TypeError, RecursionError, OverflowError) as fault:
+    except (cbor2.CBORError, ValueError, TypeError, RecursionError, OverflowError) as error:
         raise MalformedBytes(
-            f"the data is not encodable as canonical CBOR: {fault}", field="encoding", evidence=data[:256]
+            f"the data is not encodable as canonical CBOR: {error}", field="encoding", evidence=data[:256]
         ) from None
     if again != data:
         more = f"the data has {len(data) - len(again)} more bytes after the value" if data.startswith(again) else ""
@@ -282,15 +282,15 @@ def _require_canonical(data: bytes) -> None:
         )
 
 
-def misfit(fault: Exception, name: str, whole: str, data: bytes = b"") -> MalformedBytes:
+def misfit(error: Exception, name: str, whole: str, data: bytes = b"") -> MalformedBytes:
     """Convert a validation error for the type `name` into MalformedBytes, naming the wrong field, or else `whole`."""
-    if isinstance(fault, InvalidField):
-        said, field, limit = fault.message, fault.field, fault.limit
+    if isinstance(error, InvalidField):
+        message, field, limit = error.message, error.field, error.limit
     else:
-        place = _PLACE.fullmatch(str(fault))
+        place = _PLACE.fullmatch(str(error))
         assert place is not None  # the pattern matches any text
         named = _NAMED.fullmatch(place["text"])
-        said, limit = place["text"], ""
+        message, limit = place["text"], ""
         field = ".".join(part for part in (place["path"], named and named[1]) if part)
     field = (field or whole)[:_FIELD_CHARS_MAX]
-    return MalformedBytes(f"{name}: {said}"[:512], field=field, limit=limit, evidence=data[:256])
+    return MalformedBytes(f"{name}: {message}"[:512], field=field, limit=limit, evidence=data[:256])

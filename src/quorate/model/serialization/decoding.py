@@ -178,7 +178,7 @@ class _Source:
 
     def function(self, result: str) -> Read:
         """Compile and return the reader, which returns the expression `result`."""
-        self._end_run()
+        self._flush_run()
         lines = ["def read(data, at):", *(f"    {line}" for line in self._lines), f"    return {result}, at"]
         # The source contains only names and numbers from our own types, and never received data.
         exec(compile("\n".join(lines), f"<reader of {result[:40]}>", "exec"), self._scope)
@@ -202,7 +202,7 @@ class _Source:
                 values[field.name] = self.add(field.type)
         if always != len(entries):
             self._add_lines(_unless(f"{unread} == 0"))
-        made = self._named(info.cls.__name__, info.cls)
+        made = self._bind_name(info.cls.__name__, info.cls)
         return f"{made}({', '.join(values[name] for name in info.cls.__struct_fields__)})"
 
     def _add_later(self, key: bytes, field: inspect.Field, unread: str) -> str:
@@ -210,14 +210,14 @@ class _Source:
         head still announces. Without it, an equal key of the surrounding map could be mistaken for this field."""
         name = f"f{next(self._names)}"
         read = self._reader(field.type)
-        default = self._named("default", field.default)
+        default = self._bind_name("default", field.default)
         taken = [f"{name}, at = {read}(data, at + {len(key)})", f"{unread} -= 1", *_unless(f"{name} != {default}")]
         is_there = f"{unread} > 0 and data.startswith({key!r}, at)"
         self._add_lines([f"{name} = {default}", f"if {is_there}:", *(f"    {line}" for line in taken)])
         return name
 
     def _add_lines(self, lines: list[str]) -> None:
-        self._end_run()
+        self._flush_run()
         self._lines += lines
 
     def add(self, info: inspect.Type) -> str:
@@ -235,7 +235,7 @@ class _Source:
         self._add_lines(self._lines_of(info, name))
         return name
 
-    def _named(self, name: str, item: Any) -> str:
+    def _bind_name(self, name: str, item: Any) -> str:
         """Put `item` into the scope of the generated code under a unique name, and return that name."""
         unique = name + next(self._names)
         self._scope[unique] = item
@@ -251,7 +251,7 @@ class _Source:
         else:
             self._run.append(data)
 
-    def _end_run(self) -> None:
+    def _flush_run(self) -> None:
         """Add code that reads and checks the fields and constants collected in `_run`."""
         run, self._run = self._run, []
         if len(run) == 1:
@@ -261,7 +261,7 @@ class _Source:
         elif run:
             sizes = [len(item) if isinstance(item, bytes) else item.size for item in run]
             names = [f"c{at}" if isinstance(item, bytes) else item.name for at, item in enumerate(run)]
-            unpack = self._named("unpack", struct.Struct("".join(f"{size}s" for size in sizes)).unpack_from)
+            unpack = self._bind_name("unpack", struct.Struct("".join(f"{size}s" for size in sizes)).unpack_from)
             self._lines += [f"{', '.join(names)} = {unpack}(data, at)", f"at += {sum(sizes)}"]
             pairs = zip(names, run, strict=True)
             self._lines += _unless(
@@ -274,7 +274,7 @@ class _Source:
             case inspect.IntType(multiple_of=None):
                 return _integer_lines(info, name)
             case inspect.BoolType():
-                bools = self._named("bools", {TRUE[0]: True, FALSE[0]: False})
+                bools = self._bind_name("bools", {TRUE[0]: True, FALSE[0]: False})
                 return [f"{name} = {bools}[data[at]]", "at += 1"]
             case inspect.BytesType():
                 return [*_content_lines(BYTES, name, "data[at:end]"), *_length_lines(info, name)]
@@ -287,7 +287,7 @@ class _Source:
                 return (
                     [f"{name}, at = {read}(data, at)"] if info.min_length else _default_lines(name, _EMPTY, "()", read)
                 )
-        words = self._named("words", {write_text(str(word)): word for word in words_of(info)})
+        words = self._bind_name("words", {write_text(str(word)): word for word in words_of(info)})
         return [f"end = at + data[at] - {TEXT - 1}", f"{name} = {words}[data[at:end]]", "at = end"]
 
 

@@ -23,7 +23,7 @@ EXACT_MAX = 2**53 - 1
 """The largest integer that every JSON parser represents exactly."""
 DECIMAL = re.compile(r"0|-?[1-9][0-9]{0,19}")
 
-_Change: TypeAlias = Callable[[Any], Any]
+_Converter: TypeAlias = Callable[[Any], Any]
 
 
 def is_wide(least: int, most: int) -> bool:
@@ -38,7 +38,7 @@ def to_json(item: Any, kind: Any = None) -> bytes:
 
 def to_plain(item: Any, kind: Any) -> Any:
     """Return the JSON form as dicts and lists."""
-    return _change_of(kind, False)(msgspec.to_builtins(item, builtin_types=(bytes,)))
+    return _converter_for(kind, False)(msgspec.to_builtins(item, builtin_types=(bytes,)))
 
 
 def from_json(data: bytes, kind: Any) -> Any:
@@ -59,9 +59,9 @@ def parsed(data: bytes) -> Any:
         raise MalformedBytes(
             "the JSON is nested too deeply", field="body", limit=limit, fix="see /docs for the expected format"
         ) from None
-    except (msgspec.DecodeError, UnicodeDecodeError) as fault:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise MalformedBytes(
-            f"the body is not valid JSON: {fault}",
+            f"the body is not valid JSON: {error}",
             field="body",
             limit="JSON in UTF-8",
             fix="see /docs for the expected format",
@@ -70,9 +70,9 @@ def parsed(data: bytes) -> Any:
 
 def from_plain(plain: Any, kind: Any) -> Any:
     try:
-        item = msgspec.convert(_change_of(kind, True)(plain), kind, builtin_types=(bytes,))
-    except (msgspec.ValidationError, InvalidField) as fault:
-        error = misfit(fault, kind.__name__, "body")
+        item = msgspec.convert(_converter_for(kind, True)(plain), kind, builtin_types=(bytes,))
+    except (msgspec.ValidationError, InvalidField) as cause:
+        error = misfit(cause, kind.__name__, "body")
         error.fix = "see /docs for the expected format"
         raise error from None
     if isinstance(item, Value):
@@ -83,37 +83,39 @@ def from_plain(plain: Any, kind: Any) -> Any:
 def prepare(kind: Any) -> None:
     """Build the decoder of `kind` now, instead of on first use."""
     msgspec.json.Decoder(kind)
-    _change_of(kind, True)
+    _converter_for(kind, True)
 
 
 @cache
-def _change_of(kind: Any, reads: bool) -> _Change:
-    return _change(inspect.type_info(kind), "", reads) or _same
+def _converter_for(kind: Any, reads: bool) -> _Converter:
+    return _build_converter(inspect.type_info(kind), "", reads) or _same
 
 
-def _change(info: inspect.Type, path: str, reads: bool) -> _Change | None:
+def _build_converter(info: inspect.Type, path: str, reads: bool) -> _Converter | None:
     """Return the converter for a field of this type, from JSON if `reads` and else to JSON, or None if it needs
     none."""
     match info:
         case inspect.Metadata():
-            return _change(info.type, path, reads)
+            return _build_converter(info.type, path, reads)
         case inspect.BytesType():
             return partial(_bytes, path) if reads else bytes.hex
         case inspect.IntType() if is_wide(*bounds_of(info)):
             return partial(_integer, path, *bounds_of(info)) if reads else str
         case inspect.UnionType():
-            inner = _change(optional_part(info), path, reads)
+            inner = _build_converter(optional_part(info), path, reads)
             return inner and partial(_optional, inner)
         case inspect.VarTupleType() | inspect.ListType():
-            inner = _change(info.item_type, path, reads)
+            inner = _build_converter(info.item_type, path, reads)
             return inner and partial(_list, inner)
         case inspect.DictType():
-            inner = _change(info.value_type, path, reads)
+            inner = _build_converter(info.value_type, path, reads)
             return inner and partial(_table, inner)
         case inspect.TupleType():
-            return partial(_tuple, [_change(item, path, reads) or _same for item in info.item_types])
+            return partial(_tuple, [_build_converter(item, path, reads) or _same for item in info.item_types])
         case inspect.StructType():
-            fields = {one.name: _change(one.type, f"{path}.{one.name}".lstrip("."), reads) for one in info.fields}
+            fields = {
+                one.name: _build_converter(one.type, f"{path}.{one.name}".lstrip("."), reads) for one in info.fields
+            }
             return partial(_map, [(name, change) for name, change in fields.items() if change])
     return None
 
@@ -122,25 +124,25 @@ def _same(plain: Any) -> Any:
     return plain
 
 
-def _optional(change: _Change, plain: Any) -> Any:
+def _optional(change: _Converter, plain: Any) -> Any:
     return None if plain is None else change(plain)
 
 
-def _list(change: _Change, plain: Any) -> Any:
+def _list(change: _Converter, plain: Any) -> Any:
     return list(map(change, plain)) if isinstance(plain, (list, tuple)) else plain
 
 
-def _table(change: _Change, plain: Any) -> Any:
+def _table(change: _Converter, plain: Any) -> Any:
     return {key: change(item) for key, item in plain.items()} if isinstance(plain, dict) else plain
 
 
-def _tuple(changes: list[_Change], plain: Any) -> Any:
+def _tuple(changes: list[_Converter], plain: Any) -> Any:
     if not isinstance(plain, (list, tuple)) or len(plain) != len(changes):
         return plain
     return [change(item) for change, item in zip(changes, plain, strict=True)]
 
 
-def _map(changes: list[tuple[str, _Change]], plain: Any) -> Any:
+def _map(changes: list[tuple[str, _Converter]], plain: Any) -> Any:
     if not isinstance(plain, dict):
         return plain
     return plain | {name: change(plain[name]) for name, change in changes if name in plain}
@@ -161,18 +163,18 @@ def _bytes(path: str, text: Any) -> bytes:
     )
 
 
-def _integer(path: str, least: int, most: int, given: Any) -> int:
+def _integer(path: str, low: int, high: int, given: Any) -> int:
     is_exact = DECIMAL.fullmatch(given) if type(given) is str else type(given) is int and abs(given) <= EXACT_MAX
     if not is_exact:
         limit = "a decimal string, or an integer below 2^53"
         raise MalformedBytes(
             "the value is not an exact integer", field=path, limit=limit, fix=f'write it like "{AMOUNT_MAX}"'
         )
-    if not least <= (number := int(given)) <= most:
+    if not low <= (number := int(given)) <= high:
         raise MalformedBytes(
             f"the integer {number} is out of range",
             field=path,
-            limit=f"{least} to {most}",
+            limit=f"{low} to {high}",
             fix="choose a number in this range",
         )
     return number

@@ -19,28 +19,28 @@ def protocol_of(item: object) -> int:
     if not isinstance(item, msgspec.Struct):
         return OLDEST
     needed: int = getattr(item, "first_protocol", OLDEST)
-    for name, default, since in _growing(type(item)):
+    for name, default, since in _versioned_fields(type(item)):
         if (content := getattr(item, name)) != default:
             needed = max(needed, since, protocol_of(content))
     return needed
 
 
 @cache
-def _growing(kind: type[msgspec.Struct]) -> tuple[tuple[str, object, int], ...]:
+def _versioned_fields(kind: type[msgspec.Struct]) -> tuple[tuple[str, object, int], ...]:
     """Return (name, default, protocol) for each field that a later protocol added, or that can contain such fields."""
     later = later_fields(kind)
-    fields = (field for field in described(kind).fields if field.name in later or _can_grow(field.type))
+    fields = (field for field in described(kind).fields if field.name in later or _can_be_newer(field.type))
     return tuple((field.name, field.default, later.get(field.name, OLDEST)) for field in fields)
 
 
-def _can_grow(info: inspect.Type) -> bool:
+def _can_be_newer(info: inspect.Type) -> bool:
     match info:
         case inspect.StructType():
-            return getattr(info.cls, "first_protocol", OLDEST) > OLDEST or bool(_growing(info.cls))
+            return getattr(info.cls, "first_protocol", OLDEST) > OLDEST or bool(_versioned_fields(info.cls))
         case inspect.VarTupleType():
-            return _can_grow(info.item_type)
+            return _can_be_newer(info.item_type)
         case inspect.TupleType():
-            return any(map(_can_grow, info.item_types))
+            return any(map(_can_be_newer, info.item_types))
         case inspect.UnionType():
-            return any(map(_can_grow, info.types))
+            return any(map(_can_be_newer, info.types))
     return False

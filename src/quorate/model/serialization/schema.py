@@ -41,7 +41,7 @@ class Describer:
             case inspect.Metadata(extra_json_schema={"description": about}):
                 return self._form(info.type, in_value) | {"about": about}
             case inspect.StructType():
-                self._meet(info, in_value or issubclass(info.cls, (Value, Part)))
+                self._add_struct(info, in_value or issubclass(info.cls, (Value, Part)))
                 return {"form": "map", "type": info.cls.__name__}
             case inspect.BoolType():
                 return {"form": "boolean"}
@@ -67,7 +67,7 @@ class Describer:
                 return {"form": "optional", "of": self._form(optional_part(info), in_value)}
         return {"form": "word", "words": sorted(map(str, words_of(info)))}
 
-    def _meet(self, info: inspect.StructType, in_value: bool) -> None:
+    def _add_struct(self, info: inspect.StructType, in_value: bool) -> None:
         kind, name = info.cls, info.cls.__name__
         if self._kinds.setdefault(name, kind) is not kind:
             raise TypeError(f"two values or views are named {name}")
@@ -76,11 +76,11 @@ class Describer:
         found: dict[str, Any] = {"noun": type_tag(kind), "size_max": kind.size_max} if issubclass(kind, Value) else {}
         if issubclass(kind, Value) and kind.first_protocol > OLDEST:
             found["since"] = kind.first_protocol
-        found["about"] = _sentences(kind)
+        found["about"] = _docstring_of(kind)
         if check := getattr(kind, "__post_init__", None):
             if not check.__doc__:
                 raise TypeError(f"{name}.__post_init__ needs a docstring that states its rules")
-            found["rules"] = _sentences(check)
+            found["rules"] = _docstring_of(check)
         if in_value:
             fields = {one.name: self._form(one.type, in_value) for one in info.fields}
             for one in msgspec.structs.fields(kind):
@@ -95,5 +95,5 @@ def _lengths(info: inspect.BytesType | inspect.StrType | inspect.CollectionType)
     return {"length_min": info.min_length or 0, "length_max": info.max_length}
 
 
-def _sentences(documented: object) -> str:
+def _docstring_of(documented: object) -> str:
     return " ".join((documented.__doc__ or "").split())
