@@ -1,4 +1,4 @@
-"""The list of your services, and the page of one. The ledger tells members and money; the members tell the rest."""
+"""The dashboard pages for services. Members and money are read from the ledger, and the rest from the members."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from quorate.products.services.client.traffic import ServiceTraffic
 MESSAGES = 20
 AGAIN_S = 5
 MEMBERS_S = 6
-"""The page waits so long for members. Its buttons must also work when they are gone."""
+"""How long the page waits for the members. It is bounded so that the buttons work even when the members are down."""
 SEARCH_S, SEARCH_S_MAX = 3, 60
-"""After the first time, a search begins no further step, and the page offers to continue it."""
+"""After `SEARCH_S`, a search pauses and the page offers to continue it. After `SEARCH_S_MAX`, it is aborted."""
 STATES: dict[StandingCode, tuple[Tone, str, str]] = {
     "running": ("good", "running", ""),
     "stopped": ("plain", "stopped", "it keeps its state, and you pay only for storage"),
@@ -41,7 +41,7 @@ STATES: dict[StandingCode, tuple[Tone, str, str]] = {
 
 
 class ListedService(NamedTuple):
-    """What both pages say of a service. `why` is empty for one that works."""
+    """The summary of a service that both pages show. `why` explains the state, and is empty for a running service."""
 
     record: ServiceRecord
     code: StandingCode
@@ -118,7 +118,7 @@ async def show(request: PageRequest) -> Page:
     facts["is_continued"] = before is not None
     facts["silence"] = "" if isinstance(search, str) else describe_silence(search)
     headline = _headline(row, serving, lack if is_own else "")
-    # A search can read the whole history, so the browser does not repeat it.
+    # A search can read the whole history, so its page does not refresh automatically.
     return Page("service", headline, facts, subject=name, again_s=0 if text else AGAIN_S)
 
 
@@ -132,7 +132,7 @@ async def _fetch_traffic(services: Services, name: str, *, is_shown: bool) -> Se
 
 
 async def _search_log(services: Services, name: str, text: str, before: int | None) -> LogSearch | str:
-    """Return what the search has found, or why it has failed. Without a text, nothing is searched."""
+    """Return the search result, or an error message. Return an empty string if there is no text to search for."""
     if not text:
         return ""
     clock = asyncio.get_running_loop().time
@@ -149,7 +149,7 @@ async def _search_log(services: Services, name: str, text: str, before: int | No
 async def _from_members(
     services: Services, name: str, last: int
 ) -> tuple[Serving | None, tuple[MessageLine, ...], str]:
-    """Head and log as far as they came, and why the rest did not."""
+    """Return the service's head and log as far as the members sent them, and an error message for the rest."""
     serving = None
     try:
         async with asyncio.timeout(MEMBERS_S):

@@ -1,4 +1,4 @@
-"""What an owner says about its tables: the TOML file that it edits, and the description that it signs and publishes."""
+"""The formats that describe a data owner's tables: the editable TOML draft, and the signed, published description."""
 
 from __future__ import annotations
 
@@ -49,17 +49,17 @@ class Column(Document, frozen=True, omit_defaults=True):
     stored: str = ""
     """The Arrow type in a Parquet file, or `text` for numbers and dates that a workbook holds as text."""
     pandas: str = ""
-    """The dtype that a Parquet file tells pandas to use."""
+    """The pandas dtype that a Parquet file records for the column."""
     note: str = ""
 
     @property
     def group_sign(self) -> str:
-        """The sign between the groups of a number's digits, or an empty string."""
+        """The thousands separator, or an empty string."""
         return self.format[1] if self.type in ("integer", "number") and self.format in GROUP_FORMATS else ""
 
 
 class Layout(Document, frozen=True, omit_defaults=True):
-    """How a file is written. Quorate does not parse the format `other`, so its owner supplies the mock."""
+    """The format and dialect of a file. Quorate does not parse the format `other`, so the owner supplies its mock."""
 
     format: Literal["csv", "excel", "parquet", "other"]
     separator: Annotated[str, msgspec.Meta(pattern=r'\A[^\w"\r\n] ?\Z')] = ","
@@ -79,7 +79,7 @@ class Layout(Document, frozen=True, omit_defaults=True):
 
 
 class TableForm(Document, frozen=True, kw_only=True):
-    """What a draft and a description both say about a table. `path` is where a script finds it."""
+    """The fields of a table that a draft and a description share. `path` is where a script finds the table."""
 
     name: Name
     path: FilePath
@@ -106,7 +106,7 @@ class ReleaseRules(Document, frozen=True):
 
 
 class Description(Document, frozen=True):
-    """What an owner signs. A release needs the signatures of `threshold` of the `checkers`."""
+    """A data owner's signed description. A release needs the signatures of `threshold` of the `checkers`."""
 
     owner: str
     name: Name
@@ -118,7 +118,7 @@ class Description(Document, frozen=True):
 
 
 class DraftTable(TableForm, frozen=True, kw_only=True):
-    """A table in the owner's TOML file. The places `file` and `mock` are relative to that file, and stay private."""
+    """A table in the owner's TOML file. The paths `file` and `mock` are relative to that file, and stay private."""
 
     file: str
     mock: str = ""
@@ -126,7 +126,7 @@ class DraftTable(TableForm, frozen=True, kw_only=True):
 
 
 class Draft(Document, frozen=True):
-    """The owner's TOML file. Without `checkers`, the owner is the only one."""
+    """The owner's TOML file. Without `checkers`, the owner is the only checker."""
 
     name: Name
     tables: Annotated[tuple[DraftTable, ...], msgspec.Meta(min_length=1)]
@@ -145,7 +145,7 @@ def open_description(data: bytes, name: str = DESCRIPTION_FILE) -> tuple[Descrip
 
 
 def parse_draft(data: bytes, name: str) -> Draft:
-    """Parse and validate the owner's TOML file. Raises a UserError that names the faulty key."""
+    """Parse and validate the owner's TOML file. Raise a UserError that names the invalid key."""
     draft = typed(msgspec.to_builtins(read_toml(data, name, bytes_max=DRAFT_BYTES_MAX)), Draft, name)
     _require_consistent(draft.tables, draft.checkers, draft.threshold, name)
     for table in draft.tables:
@@ -189,7 +189,7 @@ def _require_consistent(tables: Sequence[TableForm], checkers: Sequence[str], th
 
 
 def _find_fault(column: Column, layout: Layout, tables: Sequence[TableForm]) -> str:
-    """Return what is contradictory about a column, or an empty string."""
+    """Describe a contradiction in a column's settings, or return an empty string."""
     try:
         ends = [parse_bound(column, end) for end in column.range or ()]
     except ValueError:

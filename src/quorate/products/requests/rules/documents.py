@@ -1,4 +1,4 @@
-"""The signed request, and the DSSE envelope that all documents of this product share. These are stored formats."""
+"""The stored formats of a signed request, and of the DSSE envelope that all documents of this product share."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ REQUEST_FORMAT: Final = "quorate request 1"
 STDOUT_NAME = "stdout"
 LOG_NAME = "log"
 SIGNED_BYTES_MAX = 3 * MIB
-"""An entry of the record has three signed documents in base64, and must stay within the limit of its reader."""
+"""This limit keeps an entry of the owner's record, which embeds three documents in base64, small enough to read."""
 OWNERS_MAX = 32
 ASKED_MAX = 200
 PURPOSE_CHARACTERS_MAX = 2000
@@ -31,7 +31,7 @@ _Document = TypeVar("_Document", bound=Document)
 
 
 class OutputNote(Document, frozen=True):
-    """What a person says about one output: the analyst's description, or a checker's reason for refusing it."""
+    """A note on one output: the analyst's description, or a checker's reason for refusing it."""
 
     name: OutputName
     text: Annotated[str, msgspec.Meta(min_length=1, max_length=NOTE_CHARACTERS_MAX)]
@@ -41,10 +41,8 @@ OutputNotes: TypeAlias = Annotated[tuple[OutputNote, ...], msgspec.Meta(max_leng
 
 
 class Request(Document, frozen=True, omit_defaults=True):
-    """What an analyst signs. `recipe` and `outcome` are the digests of those files in the bundle on the mock data.
-
-    `descriptions` has the digest of each owner's description, and `asked` the names of the wanted outputs.
-    """
+    """An analyst's signed request. `recipe` and `outcome` are the digests of those files in the mock run's bundle.
+    `descriptions` has the digest of each owner's description, and `asked` the names of the wanted outputs."""
 
     format: Literal["quorate request 1"]
     descriptions: Annotated[tuple[Sha256, ...], msgspec.Meta(min_length=1, max_length=OWNERS_MAX)]
@@ -57,7 +55,6 @@ class Request(Document, frozen=True, omit_defaults=True):
 
 
 def index_notes(notes: OutputNotes) -> dict[str, str]:
-    """Return the texts by the names of their outputs."""
     return {note.name: note.text for note in notes}
 
 
@@ -67,7 +64,7 @@ def are_notes_about(notes: OutputNotes, names: Iterable[str]) -> bool:
 
 
 def name_output(path: str) -> str:
-    """Return the name of the output file at `path`. No file gets the name of the standard output or of the log."""
+    """Return the output name of the file at `path`, with a prefix if it would clash with `stdout` or `log`."""
     return f"./{path}" if path in (STDOUT_NAME, LOG_NAME) else path
 
 
@@ -84,10 +81,8 @@ def add_signature(text: SignedText, key: Ed25519PrivateKey) -> SignedText:
 def open_document(
     data: bytes, payload_type: str, kind: type[_Document], name: str, bytes_max: int = SIGNED_BYTES_MAX
 ) -> tuple[_Document, SignedText, tuple[str, ...]]:
-    """Return the document in an envelope, the envelope, and the distinct did:keys that have signed it.
-
-    Raises BadBundle, with the file's `name`, unless it has this type, a signature, and no invalid signature.
-    """
+    """Verify an envelope, and return its document, the envelope itself, and the distinct did:keys that signed it. Raise
+    BadBundle, with the file's `name`, unless it has this type, a signature, and no invalid signature."""
     if len(data) > bytes_max:
         raise BadBundle("the signed document is too large", field=name, limit=f"{bytes_max:,} bytes")
     text = decode_document(data, SignedText, name)

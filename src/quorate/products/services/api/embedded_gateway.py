@@ -1,4 +1,4 @@
-"""The gateway inside a node. A node that was never asked for it has no such port, and does not load its code."""
+"""The gateway that runs inside a node. Until it is first requested, the node opens no port and loads no code for it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class EmbeddedGateway(GatewayHandler):
         self._held = contextlib.ExitStack()
 
     def resume(self) -> None:
-        """Opens the gateway if it was open before. The node runs without it, if it must."""
+        """Reopen the gateway if it was open before a restart. If that fails, the node runs without it."""
         try:
             if self._last_port():
                 self.open()

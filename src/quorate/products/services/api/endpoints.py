@@ -1,5 +1,4 @@
-"""The endpoints of services. Their records are public. Only the tenant of its owner reaches the members of a
-service."""
+"""The endpoints of services. Records are public, but only the owner's tenant may call a service's members."""
 
 from __future__ import annotations
 
@@ -76,7 +75,7 @@ async def export_service_metrics(handler: ServiceHandler, caller: Caller, reques
 @SERVICES.endpoint("POST", "/v1/service-visits", Scope.JOBS_SUBMIT)
 async def visit_service(handler: ServiceHandler, caller: Caller, request: ServiceVisit) -> WebReply:
     """Send an HTTP request to any service, as a gateway does. The node can read the request and the response."""
-    # The client imports this file, and needs nothing of a gateway.
+    # Imported here because clients import this file, and do not need the gateway.
     from quorate.products.services.api.gateway.api_requests import reply_to
 
     return await reply_to(handler.backend, request)

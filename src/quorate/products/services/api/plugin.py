@@ -1,4 +1,4 @@
-"""The API plugin of services. Only a real process has a gateway."""
+"""The API plugin of services. The gateway starts only in a real process, not in a simulated node."""
 
 from contextlib import AsyncExitStack
 

@@ -1,1 +1,1 @@
-"""The HTTP side of services: it gives each one a host name of its own, and asks a `Backend` for the answers."""
+"""The HTTP side of services: it gives each service its own host name, and forwards requests to a `Backend`."""

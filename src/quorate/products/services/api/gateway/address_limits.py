@@ -1,4 +1,4 @@
-"""Per-address limits on what all visitors of a gateway share. An empty address has no limits."""
+"""Per-address limits on the resources that all visitors of a gateway share. An empty address has no limits."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from quorate.model.units import MIB
 from quorate.products.services.rules.backend import Served
 
 LOOK_UPS_MAX, LOOK_UPS_S = 10, 10.0
-"""So many look-ups of unknown names in so long. The node makes 20 in a second."""
+"""The number of look-ups of unknown service names allowed per period. The node makes 20 per second in total."""
 KNOWN_NAMES_MAX = 1_024
 STREAMS_MAX, STREAM_S = 32, 1.25 * LEASE_MS / 1000
-"""The node follows the name of a stream for so long after its last reader."""
+"""The limit on stream names, and how long the node stays subscribed to a stream after its last reader leaves."""
 BODIES_BYTES = 12 * MIB
-"""Four of the largest answers that need no chunks, and less than a member lets wait for one gateway."""
+"""Enough for four of the largest unchunked responses, and less than a member queues for one gateway."""
 LARGE_BODIES_BYTES = 96 * MIB
-"""An upload of the default limit on each of a browser's six connections, and less than members fetch of one gateway."""
+"""Enough for six uploads (a browser's connections) of the default limit, and less than members accept per gateway."""
 
 
 def visitor_of(asked: Request, proxy: str) -> str:
-    """Only the proxy may name another address. It appends what it has seen to whatever the visitor has written."""
+    """Return the visitor's address group. Only the last X-Forwarded-For entry is trusted, and only from `proxy`."""
     host = asked.client.host if asked.client else ""
     if proxy and host == proxy:
         host = ",".join(asked.headers.getlist("x-forwarded-for")).rpartition(",")[2].strip()
@@ -39,14 +39,14 @@ def visitor_of(asked: Request, proxy: str) -> str:
 
 
 class AddressLimit:
-    """One address may hold `most` of something. What it gives back still counts for `after_s`."""
+    """Limits each address to `limit` units of a resource. Released units still count for `after_s` seconds."""
 
     def __init__(self, field: str, most: int, after_s: float = 0) -> None:
         self._field, self._most, self._after_s = field, most, after_s
         self._uses: dict[str, Counter[tuple[Hashable, int]]] = {}
 
     def take(self, address: str, held: ExitStack, name: Hashable = None, size: int = 1) -> None:
-        """Takes `size` until `held` is closed. Things with one `name` count once. Raises TooFast."""
+        """Reserve `size` units until `held` is closed, or raise TooFast. Uses with the same `name` count once."""
         if not address:
             return
         own, thing = self._uses.get(address, Counter()), (name or object(), size)
@@ -77,7 +77,7 @@ class AddressLimit:
 
 
 class AddressLimits:
-    """`requests` does for the visitors behind a proxy what the limit of connections does for the others."""
+    """All limits of a gateway. `requests` replaces the per-address connection limit for visitors behind a proxy."""
 
     def __init__(self, requests_max: int) -> None:
         self.requests = AddressLimit("open requests", requests_max)
@@ -88,7 +88,7 @@ class AddressLimits:
         self._known: FIFOCache[str, None] = FIFOCache(KNOWN_NAMES_MAX)
 
     async def visit(self, address: str, name: str, request: Callable[[], Awaitable[Served]]) -> Served:
-        """A name costs a look-up in each second, until an answer has come from its service."""
+        """Run a request. Until a service has responded once, its name counts as one look-up per second."""
         with ExitStack() as held:
             if name not in self._known:
                 self._look_ups.take(address, held, (name, int(asyncio.get_running_loop().time())))

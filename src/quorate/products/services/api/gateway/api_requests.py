@@ -1,4 +1,4 @@
-"""A visit that comes through the node's API. It passes the same checks as one that comes through a gateway."""
+"""Handles an HTTP request to a service that arrives through the node's API, with the same checks as a gateway."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NUMBER_HEADER = "quorate-message"
 
 
 async def reply_to(backend: Backend, visit: ServiceVisit) -> web.WebReply:
-    """The whole reply. If the request was a message, a header has its number."""
+    """Return the whole reply. If the request became a message to the service, NUMBER_HEADER has its number."""
     asked = visit.request
     if not asked.target.isascii() or not asked.target.isprintable() or " " in asked.target:
         raise InvalidField(

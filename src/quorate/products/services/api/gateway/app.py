@@ -1,4 +1,4 @@
-"""The ASGI app of a gateway. `serve_gateway(listener, backend)` answers at NAME.localhost."""
+"""The ASGI app of a gateway. `serve_gateway(listener, backend)` serves each service at NAME.localhost."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ log = logging.getLogger("quorate.gateway")
 LOCAL_DOMAIN = "localhost"
 CONNECTIONS = 16_384
 ADDRESSES_MIN = 8
-"""It takes at least so many addresses to use all connections."""
+"""The minimum number of addresses that it takes to use up all connections."""
 BODIES_BYTES = 256 * MIB
 LARGE_BODIES_BYTES = 512 * MIB
-"""For uploads and large downloads, which are slow, and must not use up the room of other requests."""
+"""A separate memory pool for uploads and large downloads, which are slow and must not starve other requests."""
 BODY_S = 900
 """The time in which a whole request body must arrive."""
 SPARE_BYTES = 256 * MIB
-"""For the replies to messages that find no other room. Unlike reads, these have had their effect."""
+"""Reserve memory for replies to messages. Unlike a read, a message has already taken effect, so its reply matters."""
 NO_ROOM = sentence(
     503,
     "the message was processed, but this gateway has no memory free for the response: with an Idempotency-Key it is "
@@ -58,14 +58,14 @@ NO_ROOM = sentence(
 )
 LARGE_READ = sentence(413, "the body of a GET, HEAD or OPTIONS request may have at most 1 MiB: use POST or PUT")
 NameOfHost: TypeAlias = Callable[[str], Awaitable[str | None]]
-"""The service that a host name stands for."""
+"""Maps a host name to the name of its service, or to None."""
 _STATUS: dict[type[QuorateError], int] = {TooFast: 429}
 _PORT = re.compile(r"\.?(:[0-9]{1,5})?\Z")
 _NUMBER = re.compile(r"[0-9]{1,15}")
 
 
 class Gateway:
-    """Serves the service NAME at NAME.`domain`, and at the hosts that `others` knows."""
+    """Serves the service NAME at NAME.`domain`, and at the custom hosts that `others` resolves."""
 
     def __init__(
         self, backend: Backend, domain: str, limits: ConnectionLimits, others: NameOfHost | None = None
@@ -73,7 +73,7 @@ class Gateway:
         self._backend = backend
         self._domain = domain
         self._others = others
-        # Streams never give way to a newcomer, so they get only a part of the places.
+        # Streams are never evicted for a new connection, so they may use only a part of the connections.
         self._streams, self._streams_max = 0, limits.connections * 3 // 4
         self._address_limits = AddressLimits(limits.per_address)
         self._proxy = limits.proxy
@@ -105,7 +105,7 @@ class Gateway:
         target = (scope["raw_path"] + (b"?" + query if query else b"")).decode("latin-1")
         if (name := await self._name_at(asked.headers.get("host", ""))) is None:
             return Served(sentence(421, f"this gateway does not know that Host: services are at NAME.{self._domain}"))
-        # Browsers and tools for developers trust pages of localhost, and any stranger's service is one here.
+        # Browsers and developer tools trust pages on localhost, where this gateway serves any stranger's service.
         if self._domain == LOCAL_DOMAIN and http_filter.is_opened_from_outside(scope["headers"]):
             return Served(
                 sentence(
@@ -153,7 +153,7 @@ class Gateway:
         return served._replace(reply=NO_ROOM)
 
     async def _receive_body(self, visitor: str, name: str, asked: Request, held: ExitStack) -> bytes | Served:
-        """Return the body, or the refusal. A declared size is judged before the visitor is told to continue."""
+        """Return the body, or an error response. A declared size is checked before "100 Continue" is sent."""
         limits = self._address_limits
         size = declared_size(asked)
         limit = REQUEST_BYTES_MAX
@@ -218,7 +218,7 @@ async def serve_gateway(
     others: NameOfHost | None = None,
     proxy: str = "",
 ) -> None:
-    """Answers until it is cancelled. The address `proxy` names its visitors in X-Forwarded-For."""
+    """Serve until cancelled. X-Forwarded-For is trusted only in requests from the address `proxy`."""
     connections = affordable(CONNECTIONS)
     per_address = min(USUAL.per_address, connections // ADDRESSES_MIN)
     limits = ConnectionLimits(connections=connections, per_address=per_address, proxy=proxy)
@@ -226,7 +226,7 @@ async def serve_gateway(
 
 
 async def _send_whole(body: bytes, send: Send) -> None:
-    """A large body counts as held until the reader has taken nearly all of it."""
+    """Send a body, a large one in parts, so that its memory stays reserved until the client has read nearly all."""
     if len(body) > FREE_BYTES:
         for start in range(0, len(body), SENT_BYTES):
             await send({"type": "http.response.body", "body": body[start : start + SENT_BYTES], "more_body": True})
@@ -235,14 +235,14 @@ async def _send_whole(body: bytes, send: Send) -> None:
 
 
 async def _send_while_read(parts: AsyncGenerator[bytes, None], receive: Receive, send: Send) -> None:
-    """Asks for the next part only when the reader has taken the last. Without its end, the connection is broken."""
+    """Stream parts as fast as the client reads. After an error, omit the end, so that the client sees a failure."""
 
     async def send_all() -> None:
         try:
             async with contextlib.aclosing(parts):
                 async for part in parts:
                     await send({"type": "http.response.body", "body": part, "more_body": True})
-                    await asyncio.sleep(0)  # a fast reader of a large file must not hold the loop
+                    await asyncio.sleep(0)  # a fast reader of a large file must not block the event loop
         except QuorateError as fault:
             log.warning("a response was interrupted: %s", fault)
         else:

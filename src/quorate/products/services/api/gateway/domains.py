@@ -1,4 +1,4 @@
-"""What only a public gateway needs: certificates that change, and domains of the services' owners."""
+"""The features that only a public gateway needs: reloadable TLS certificates, and custom domains of services."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class _Certificate:
         self.context, self.names = _loaded(chain, key)
 
     def reload(self) -> None:
-        """A renewal writes two files, one after the other. The old pair serves until the new one fits."""
+        """Reload changed files. A renewal writes them one by one, so the old pair stays until the new pair loads."""
         if (stamp := self._stamped()) != self._stamp:
             self._stamp = stamp
             try:
@@ -42,7 +42,7 @@ class _Certificate:
 
 
 class Certificates:
-    """Each handshake gets the first certificate that fits its host name, as the files are then. Raises InvalidField."""
+    """Gives each TLS handshake the first certificate for its host name, reloading changed files first."""
 
     def __init__(self, pairs: Sequence[tuple[Path, Path]]) -> None:
         self._all = [_Certificate(chain, key) for chain, key in pairs]
@@ -88,7 +88,7 @@ def _loaded(chain: Path, key: Path) -> tuple[ssl.SSLContext, list[str]]:
 
 
 class OwnDomains:
-    """Any owner can write any domain into a record, and any operator can wish for any service. Both must agree."""
+    """Resolves a custom domain, but only if both the gateway's operator and the service's record list it."""
 
     def __init__(self, backend: RelayedBackend, allowed: Mapping[str, str]) -> None:
         self._backend, self._allowed = backend, allowed
