@@ -60,11 +60,17 @@ def row_of(found: ServiceStanding, gateway: GatewayAddress | None) -> ListedServ
     url = gateway.url_of(record.name) if gateway else ""
     spent = compute_spent_today(record, now_ms())
     return ListedService(
-        record, found.state, *_words(found), url, leader.operator if leader else "", spent, compute_end_ms(record)
+        record,
+        found.state,
+        *_describe_state(found),
+        url,
+        leader.operator if leader else "",
+        spent,
+        compute_end_ms(record),
     )
 
 
-def _words(found: ServiceStanding) -> tuple[Tone, str, str]:
+def _describe_state(found: ServiceStanding) -> tuple[Tone, str, str]:
     if found.state != "too_few_members":
         return STATES[found.state]
     reached = f"{found.answering} of {plural(len(found.record.seats), 'member')} reached"
@@ -76,11 +82,11 @@ async def listing(request: PageRequest) -> Page:
     standings = await if_allowed(services.standings()) or ()
     gateway = await services.gateway() if standings else None
     rows = [row_of(found, gateway) for found in standings]
-    care = [_care(row) for row in rows if row.tone == "warn"]
+    care = [_build_alert(row) for row in rows if row.tone == "warn"]
     return Page("services", _overview(rows, len(care)), {"rows": rows}, care, again_s=AGAIN_S)
 
 
-def _care(row: ListedService) -> Care:
+def _build_alert(row: ListedService) -> Care:
     care = Care("warn", row.record.name, sentence(row.why), f"/services/{row.record.name}")
     return care._replace(action="Pay") if row.code in ("no_money", "day_used", "rent_unpaid") else care
 
@@ -89,11 +95,11 @@ def _overview(rows: list[ListedService], needy: int) -> Headline:
     if not rows:
         return Headline("plain", "You have no services yet", "Deploy one with quorate serve app.py --name NAME.")
     running = sum(row.tone == "good" for row in rows)
-    said = f"{plural(running, 'service')} running" if running else "No service is running"
+    title = f"{plural(running, 'service')} running" if running else "No service is running"
     more = f"Paid today: {money(sum(row.spent_micro for row in rows))}."
     if needy:
-        return Headline("warn", f"{said}, {needy:,} {'needs' if needy == 1 else 'need'} attention", more)
-    return Headline("good" if running else "plain", said, more)
+        return Headline("warn", f"{title}, {needy:,} {'needs' if needy == 1 else 'need'} attention", more)
+    return Headline("good" if running else "plain", title, more)
 
 
 async def show(request: PageRequest) -> Page:
@@ -102,9 +108,9 @@ async def show(request: PageRequest) -> Page:
     is_own = record.owner == request.client.parties.requester
     text = request.text("search")
     before = request.number("before")
-    found, (serving, lines, lack), traffic, search = await asyncio.gather(
+    found, (serving, lines, error), traffic, search = await asyncio.gather(
         services.standing(record),
-        _from_members(services, name, 0 if text else MESSAGES),
+        _query_members(services, name, 0 if text else MESSAGES),
         _fetch_traffic(services, name, is_shown=is_own and not text),
         _search_log(services, name, text, before),
     )
@@ -112,12 +118,12 @@ async def show(request: PageRequest) -> Page:
         lines = () if isinstance(search, str) else search.lines
     row = row_of(found, await services.gateway() if is_own else None)
     log = [(line, end_of(line.log.encode()).text) for line in reversed(lines) if not line.is_quiet_tick]
-    facts = {"row": row, "is_own": is_own, "head": serving and serving.head, "log": log, "lack": lack}
+    facts = {"row": row, "is_own": is_own, "head": serving and serving.head, "log": log, "lack": error}
     facts["label"] = serving.label if serving else ""
     facts |= {"traffic": traffic, "text": text, "search": search}
     facts["is_continued"] = before is not None
     facts["silence"] = "" if isinstance(search, str) else describe_silence(search)
-    headline = _headline(row, serving, lack if is_own else "")
+    headline = _headline(row, serving, error if is_own else "")
     # A search can read the whole history, so its page does not refresh automatically.
     return Page("service", headline, facts, subject=name, again_s=0 if text else AGAIN_S)
 
@@ -127,8 +133,8 @@ async def _fetch_traffic(services: Services, name: str, *, is_shown: bool) -> Se
         return None
     try:
         return await services.traffic(name)
-    except MissingKey as lack:
-        return ServiceTraffic(notes=(lack.message,))
+    except MissingKey as error:
+        return ServiceTraffic(notes=(error.message,))
 
 
 async def _search_log(services: Services, name: str, text: str, before: int | None) -> LogSearch | str:
@@ -142,11 +148,11 @@ async def _search_log(services: Services, name: str, text: str, before: int | No
             return await services.search(name, text, MESSAGES, before, lambda left: clock() < until)
     except TimeoutError:
         return f"the search did not end within {SEARCH_S_MAX} s; run quorate service logs {name} --search TEXT"
-    except (NotServing, NotAllowed, MissingKey, PeerError) as lack:
-        return f"the search failed: {lack}"
+    except (NotServing, NotAllowed, MissingKey, PeerError) as error:
+        return f"the search failed: {error}"
 
 
-async def _from_members(
+async def _query_members(
     services: Services, name: str, last: int
 ) -> tuple[Serving | None, tuple[MessageLine, ...], str]:
     """Return the service's head and log as far as the members sent them, and an error message for the rest."""
@@ -157,19 +163,19 @@ async def _from_members(
             return serving, await services.logs(name, last) if last else (), ""
     except TimeoutError:
         return serving, (), f"its members did not respond within {MEMBERS_S} s"
-    except (NotServing, NotAllowed, MissingKey, PeerError) as lack:
-        return serving, (), str(lack)
+    except (NotServing, NotAllowed, MissingKey, PeerError) as error:
+        return serving, (), str(error)
 
 
-def _headline(row: ListedService, serving: Serving | None, lack: str) -> Headline:
+def _headline(row: ListedService, serving: Serving | None, error: str) -> Headline:
     record = row.record
-    if serving is None and lack and row.code in ("running", "unknown"):
-        return Headline("warn", f"The state of {record.name} is unknown", sentence(lack))
+    if serving is None and error and row.code in ("running", "unknown"):
+        return Headline("warn", f"The state of {record.name} is unknown", sentence(error))
     if row.why:
         return Headline(row.tone, f"{record.name} is {row.state}", sentence(row.why))
-    seats = len(record.seats)
-    more = f"{record.needed} of its {seats} members must agree on the response to each message."
-    return Headline("good", f"{record.name} is running", more if seats > 1 else "Nobody checks its only member.")
+    count = len(record.seats)
+    more = f"{record.needed} of its {count} members must agree on the response to each message."
+    return Headline("good", f"{record.name} is running", more if count > 1 else "Nobody checks its only member.")
 
 
 async def pay(request: PageRequest) -> Page:
@@ -197,9 +203,9 @@ async def start(request: PageRequest) -> Page:
 
 
 async def roll_back(request: PageRequest) -> Page:
-    said = list[str]()
-    head = (await request.client.services.rollback(name := request.text("service"), progress=said.append)).head
-    text = " ".join((f"It is now at version {head.version:,}. Its state is unchanged.", *map(sentence, said)))
+    notes = list[str]()
+    head = (await request.client.services.rollback(name := request.text("service"), progress=notes.append)).head
+    text = " ".join((f"It is now at version {head.version:,}. Its state is unchanged.", *map(sentence, notes)))
     return done(f"{name} runs its previous program again", text)
 
 

@@ -153,13 +153,13 @@ def parse_draft(data: bytes, name: str) -> Draft:
             fix = 'name a mock of your own with mock = "FILE"'
             raise BadText(f"no mock can be drawn for the table {table.name}", field=name, fix=fix)
         if table.mock_rows * len(table.columns) > MOCK_CELLS_MAX:
-            said = f"the mock of {table.name} would be too large"
-            raise BadText(said, field=name, limit=f"{MOCK_CELLS_MAX:,} cells", fix="lower mock_rows")
+            message = f"the mock of {table.name} would be too large"
+            raise BadText(message, field=name, limit=f"{MOCK_CELLS_MAX:,} cells", fix="lower mock_rows")
         for listed in set(table.primary_key) - {column.name for column in table.columns}:
             raise BadText(f"the table {table.name} has no column {listed!r}", field=name, fix="correct the name")
         for column in table.columns:
-            if fault := _find_fault(column, table.layout, draft.tables):
-                raise BadText(fault, field=f"{name}: {table.name}.{column.name}", fix="correct the column")
+            if error := _find_error(column, table.layout, draft.tables):
+                raise BadText(error, field=f"{name}: {table.name}.{column.name}", fix="correct the column")
     return draft
 
 
@@ -188,7 +188,7 @@ def _require_consistent(tables: Sequence[TableForm], checkers: Sequence[str], th
         raise BadText("the threshold exceeds the number of checkers", field=name, fix="list more checkers")
 
 
-def _find_fault(column: Column, layout: Layout, tables: Sequence[TableForm]) -> str:
+def _find_error(column: Column, layout: Layout, tables: Sequence[TableForm]) -> str:
     """Describe a contradiction in a column's settings, or return an empty string."""
     try:
         ends = [parse_bound(column, end) for end in column.range or ()]
@@ -197,7 +197,7 @@ def _find_fault(column: Column, layout: Layout, tables: Sequence[TableForm]) -> 
     parent = find_parent(column, tables)
     allowed: dict[str, tuple[type, ...]] = {"integer": (int,), "number": (int, float), "date": ()}
     kinds = allowed.get(column.type, (int, str))
-    faults = {
+    errors = {
         "the range must begin with its lower end": ends != sorted(ends),
         "only one of range, categories and key can be given": sum(map(bool, (ends, column.categories, column.key))) > 1,
         "only a number has places": column.places is not None and column.type != "number",
@@ -214,4 +214,4 @@ def _find_fault(column: Column, layout: Layout, tables: Sequence[TableForm]) -> 
         f"the key {column.key!r} is not the table.column of a described column": column.key and not parent,
         "the key refers to a column of another type": parent and parent[1].type != column.type,
     }
-    return next((fault for fault, applies in faults.items() if applies), "")
+    return next((error for error, applies in errors.items() if applies), "")

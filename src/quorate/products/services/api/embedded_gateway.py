@@ -32,8 +32,8 @@ class EmbeddedGateway(GatewayHandler):
         try:
             if self._last_port():
                 self.open()
-        except QuorateError as fault:
-            log.warning("the gateway could not be reopened: %s", fault)
+        except QuorateError as error:
+            log.warning("the gateway could not be reopened: %s", error)
 
     def open(self) -> GatewayAddress:
         if self._address is not None:
@@ -43,9 +43,9 @@ class EmbeddedGateway(GatewayHandler):
         from quorate.products.services.api.gateway.relay import serve_backend
         from quorate.products.services.node.proxy.backend import NetworkBackend
 
-        folder, wished = self._config.folder, self._wished_port()
+        folder, wanted = self._config.folder, self._configured_port()
         with contextlib.ExitStack() as held:
-            listener = held.enter_context(listen_near(wished, self._last_port(), PORT_VARIABLE))
+            listener = held.enter_context(listen_near(wanted, self._last_port(), PORT_VARIABLE))
             inner = held.enter_context(listen_unix(folder / GATEWAY_SOCKET))
             held.callback((folder / GATEWAY_SOCKET).unlink, missing_ok=True)
             port = listener.getsockname()[1]
@@ -56,7 +56,7 @@ class EmbeddedGateway(GatewayHandler):
         self._serving = [
             asyncio.create_task(one) for one in (serve_gateway(listener, backend), serve_backend(inner, backend))
         ]
-        note = "" if wished in (0, port) else f"port {wished} is in use, so the gateway listens on port {port}"
+        note = "" if wanted in (0, port) else f"port {wanted} is in use, so the gateway listens on port {port}"
         self._address = GatewayAddress(port, note)
         return self._address
 
@@ -66,7 +66,7 @@ class EmbeddedGateway(GatewayHandler):
         await asyncio.gather(*self._serving, return_exceptions=True)
         self._held.close()
 
-    def _wished_port(self) -> int:
+    def _configured_port(self) -> int:
         text = os.environ.get(PORT_VARIABLE) or str(self._config.gateway_port)
         if not (text.isascii() and text.isdigit() and int(text) <= PORT_MAX):
             fix = "set it to a port number (0 picks a free port), then restart the node"

@@ -27,11 +27,11 @@ LARGE_BODIES_BYTES = 96 * MIB
 """Enough for six uploads (a browser's connections) of the default limit, and less than members accept per gateway."""
 
 
-def visitor_of(asked: Request, proxy: str) -> str:
+def visitor_of(request: Request, proxy: str) -> str:
     """Return the visitor's address group. Only the last X-Forwarded-For entry is trusted, and only from `proxy`."""
-    host = asked.client.host if asked.client else ""
+    host = request.client.host if request.client else ""
     if proxy and host == proxy:
-        host = ",".join(asked.headers.getlist("x-forwarded-for")).rpartition(",")[2].strip()
+        host = ",".join(request.headers.getlist("x-forwarded-for")).rpartition(",")[2].strip()
     try:
         return address_group(host)
     except ValueError:
@@ -41,8 +41,8 @@ def visitor_of(asked: Request, proxy: str) -> str:
 class AddressLimit:
     """Limits each address to `limit` units of a resource. Released units still count for `after_s` seconds."""
 
-    def __init__(self, field: str, most: int, after_s: float = 0) -> None:
-        self._field, self._most, self._after_s = field, most, after_s
+    def __init__(self, field: str, limit: int, after_s: float = 0) -> None:
+        self._field, self._limit, self._after_s = field, limit, after_s
         self._uses: dict[str, Counter[tuple[Hashable, int]]] = {}
 
     def take(self, address: str, held: ExitStack, name: Hashable = None, size: int = 1) -> None:
@@ -50,7 +50,7 @@ class AddressLimit:
         if not address:
             return
         own, thing = self._uses.get(address, Counter()), (name or object(), size)
-        if thing not in own and size + sum(taken for _, taken in own) > self._most:
+        if thing not in own and size + sum(taken for _, taken in own) > self._limit:
             fix = (
                 f"try again {f'{self._after_s:.0f} s after' if self._after_s else 'when'} your other requests have "
                 "ended"
@@ -58,7 +58,7 @@ class AddressLimit:
             raise TooFast(
                 "your address has reached its limit at this gateway, which restricts the traffic from each IP address",
                 field=self._field,
-                limit=str(self._most),
+                limit=str(self._limit),
                 fix=fix,
             )
         self._uses.setdefault(address, own)[thing] += 1

@@ -87,8 +87,8 @@ class Gateway:
                 served = await self._served(Request(scope, receive), held)
             except ClientDisconnect:
                 return
-            except QuorateError as fault:
-                served = Served(sentence(_STATUS.get(type(fault), 503), str(fault)))
+            except QuorateError as error:
+                served = Served(sentence(_STATUS.get(type(error), 503), str(error)))
             headers = http_filter.headers_for_visitor(served, scope["method"], scope["scheme"])
             await send({"type": "http.response.start", "status": served.reply.status, "headers": headers})
             if not http_filter.has_body(served.reply.status, scope["method"]):
@@ -117,7 +117,7 @@ class Gateway:
         if refusal := http_filter.refusal_of(method, target, scope["headers"]):
             return Served(refusal)
         if is_own_path(target):
-            return await self._listened(visitor, name, asked, steps_of(target)[1:], held)
+            return await self._open_stream(visitor, name, asked, steps_of(target)[1:], held)
         return await self._answered(visitor, name, asked, target, held)
 
     async def _answered(self, visitor: str, name: str, asked: Request, target: str, held: ExitStack) -> Served:
@@ -182,7 +182,7 @@ class Gateway:
             return label
         return await self._others(host) if self._others else None
 
-    async def _listened(self, visitor: str, name: str, asked: Request, steps: list[str], held: ExitStack) -> Served:
+    async def _open_stream(self, visitor: str, name: str, asked: Request, steps: list[str], held: ExitStack) -> Served:
         if asked.method != "GET" or len(steps) != 2 or steps[0] != "stream" or len(steps[1].encode()) > 64:
             return Served(
                 sentence(
@@ -243,8 +243,8 @@ async def _send_while_read(parts: AsyncGenerator[bytes, None], receive: Receive,
                 async for part in parts:
                     await send({"type": "http.response.body", "body": part, "more_body": True})
                     await asyncio.sleep(0)  # a fast reader of a large file must not block the event loop
-        except QuorateError as fault:
-            log.warning("a response was interrupted: %s", fault)
+        except QuorateError as error:
+            log.warning("a response was interrupted: %s", error)
         else:
             await send({"type": "http.response.body"})
 

@@ -20,22 +20,22 @@ log = logging.getLogger("quorate.gateway")
 class _Certificate:
     def __init__(self, chain: Path, key: Path) -> None:
         self._files = chain, key
-        self._stamp = self._stamped()
-        self.context, self.names = _loaded(chain, key)
+        self._stamp = self._stat_files()
+        self.context, self.names = _load_pair(chain, key)
 
     def reload(self) -> None:
         """Reload changed files. A renewal writes them one by one, so the old pair stays until the new pair loads."""
-        if (stamp := self._stamped()) != self._stamp:
+        if (stamp := self._stat_files()) != self._stamp:
             self._stamp = stamp
             try:
-                self.context, self.names = _loaded(*self._files)
-            except InvalidField as fault:
-                log.warning("the new certificate could not be loaded, so the previous one stays in use: %s", fault)
+                self.context, self.names = _load_pair(*self._files)
+            except InvalidField as error:
+                log.warning("the new certificate could not be loaded, so the previous one stays in use: %s", error)
 
     def fits(self, host: str) -> bool:
         return host in self.names or f"*.{host.partition('.')[2]}" in self.names
 
-    def _stamped(self) -> list[tuple[int, int]]:
+    def _stat_files(self) -> list[tuple[int, int]]:
         with contextlib.suppress(OSError):
             return [(found.st_ino, found.st_ctime_ns) for found in map(os.stat, self._files)]
         return []
@@ -46,7 +46,7 @@ class Certificates:
 
     def __init__(self, pairs: Sequence[tuple[Path, Path]]) -> None:
         self._all = [_Certificate(chain, key) for chain, key in pairs]
-        self.context = _loaded(*pairs[0])[0]
+        self.context = _load_pair(*pairs[0])[0]
         self.context.sni_callback = self._choose
 
     def require(self, host: str) -> None:
@@ -63,7 +63,7 @@ class Certificates:
         connection.context = next((one for one in self._all if one.fits((host or "").lower())), self._all[0]).context
 
 
-def _loaded(chain: Path, key: Path) -> tuple[ssl.SSLContext, list[str]]:
+def _load_pair(chain: Path, key: Path) -> tuple[ssl.SSLContext, list[str]]:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
@@ -77,10 +77,10 @@ def _loaded(chain: Path, key: Path) -> tuple[ssl.SSLContext, list[str]]:
         names = named.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
         context.load_cert_chain(chain, key, password=b"")
         return context, names
-    except (OSError, ValueError, x509.ExtensionNotFound) as fault:
+    except (OSError, ValueError, x509.ExtensionNotFound) as error:
         limit = "a certificate with subjectAltName, and its key without a password, both in PEM"
         raise InvalidField(
-            f"the certificate or its key cannot be loaded: {str(fault)[:160]}",
+            f"the certificate or its key cannot be loaded: {str(error)[:160]}",
             field="cert",
             limit=limit,
             fix="check the files passed to --cert and --key",
