@@ -591,7 +591,7 @@ def test_a_connection_that_a_module_assigns_after_its_import_of_the_function_sto
             LINK = LINK or sqlite3.connect(":memory:")
             return LINK
     """
-    plugin = """
+    bare = """
         import helper, quorate
 
         @quorate.job(here=True, runtime="python-small")
@@ -599,14 +599,14 @@ def test_a_connection_that_a_module_assigns_after_its_import_of_the_function_sto
             return helper.connect().execute("select count(*) from sqlite_master").fetchone()
     """
     starter = """
-        import plugin, sqlite3
+        import bare, sqlite3
         def prepare():
-            plugin.helper.LINK = sqlite3.connect(":memory:")
+            bare.helper.LINK = sqlite3.connect(":memory:")
     """
-    sources = {"helper.py": helper, "plugin.py": plugin, "starter.py": starter}
+    sources = {"helper.py": helper, "bare.py": bare, "starter.py": starter}
     write({name: textwrap.dedent(source) for name, source in sources.items()})
     with pytest.raises(quorate.FunctionFailed, match=r"helper\.LINK, which your program has changed"):
-        run("import starter\nstarter.prepare()\nRESULT = starter.plugin.count()")
+        run("import starter\nstarter.prepare()\nRESULT = starter.bare.count()")
 
 
 def test_an_inner_function_keeps_its_own_generator_and_may_call_another_job(run):

@@ -17,7 +17,7 @@ from contextlib import suppress
 from enum import Enum
 from fractions import Fraction
 from pathlib import Path, PosixPath
-from types import BuiltinMethodType, FunctionType, GeneratorType, MethodType, ModuleType, SimpleNamespace
+from types import BuiltinMethodType, CodeType, FunctionType, GeneratorType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
 from quorate.client.functions.caller_state.container_writes import follow_writes
@@ -455,7 +455,8 @@ class StateChanges:
             if name in usage.assigned or (name in usage.cached and id(function) not in self._wanted.objects):
                 return None
         # The snapshot lacks the functions of a module whose import had not ended yet.
-        usages = [whole_usage_of(compile_source(read_source(module))) for module in self._program.values()]
+        modules = [compile_source(read_source(module)) for module in self._program.values()]
+        usages = [whole_usage_of(code) for module in modules for code in module.co_consts if type(code) is CodeType]
         if any(name in usage.assigned for usage in [top_level_usage(self._snapshot.source), *usages]):
             return None
         return _name(path, step) if is_attribute else _name(path)
