@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeGuard
 
 from cyclopts import App, Group
 
-from quorate import errors
+from quorate import errors, released_paths
 from quorate.api.error_codes import listing
 from quorate.cli.command_tree import ROOT_EPILOGUE, app
 from quorate.cli.help_layout import list_paragraphs, split_epilogue
@@ -56,7 +56,7 @@ DEEP_PATHS = {
     "quorate.products.models.client.terms": "Terms",
     "quorate.receipt.evm": "contract_source",
 }
-"""What the guides and examples of a release have shown. A module that moves leaves a forwarding module here."""
+"""The other names that a release promises. If such a module moves, `quorate.released_paths` forwards its old path."""
 PYTHON_PAGES = {
     "bundles": ("Bundles", "make_bundle MadeBundle verify_bundle BundleCheck rerun_bundle RerunResult"),
     "functions": ("Functions as jobs", "job JobFunction FunctionCalls FunctionFailed progress save saved stopping"),
@@ -288,6 +288,8 @@ def is_public(node: ast.AST) -> TypeGuard[Function]:
 @cache
 def parse_module(module: str) -> ast.Module:
     """Parse the source instead of importing it, so that the pages do not depend on optional packages."""
+    if (old_path := module.removeprefix("quorate.")) in released_paths.FORWARDED:
+        return ast.parse(released_paths.render_module(old_path))
     path = SOURCE.joinpath(*module.split("."))
     file = path / "__init__.py" if path.is_dir() else path.with_suffix(".py")
     return ast.parse(file.read_text(encoding="utf-8"))
@@ -490,7 +492,19 @@ def pages() -> dict[Path, str]:
     return {FOLDER / name: "\n\n".join([*paragraphs, notice]) for name, paragraphs in parts.items()}
 
 
+def stubs() -> dict[Path, str]:
+    """Return the partial stub package (PEP 561) that shows the forwarded import paths to type checkers."""
+    root = SOURCE / "quorate-stubs"
+    notice = "# Written by docs/generate_reference.py.\n# fmt: off\n"
+    files = {root / "py.typed": "partial\n"}
+    for path in released_paths.FORWARDED:
+        file = Path(*path.split(".")).with_suffix(".pyi")
+        files[root / file] = notice + released_paths.render_module(path)
+        files |= {root / each / "__init__.pyi": "" for each in file.parents if not (SOURCE / "quorate" / each).exists()}
+    return files
+
+
 if __name__ == "__main__":
-    for page, text in pages().items():
-        page.parent.mkdir(exist_ok=True)
+    for page, text in (pages() | stubs()).items():
+        page.parent.mkdir(parents=True, exist_ok=True)
         page.write_text(text, encoding="utf-8")

@@ -8,6 +8,8 @@ Names are loaded when they are first used, so that `import quorate` is cheap.
 
 from __future__ import annotations
 
+import sys
+
 __version__ = "0.6.2"
 
 TYPE_CHECKING = False  # not from `typing`, which would delay every command
@@ -109,3 +111,19 @@ def __getattr__(name: str) -> Any:
 
 def __dir__() -> list[str]:
     return __all__
+
+
+class _ReleasedPathFinder:
+    """Finds the import paths of earlier releases. Python asks it only for a module that has no file."""
+
+    @staticmethod
+    def find_spec(name: str, path: object = None, target: object = None) -> Any:
+        # A jail gets only a part of the package, which may lack the table too.
+        if not name.startswith("quorate.") or name == "quorate.released_paths":
+            return None
+        import importlib
+
+        return importlib.import_module("quorate.released_paths").find_spec(name)
+
+
+sys.meta_path.append(_ReleasedPathFinder())

@@ -26,6 +26,7 @@ FAULTS = [  # the module, the import planted in it, and the contract that it bre
     ("crypto/planted.py", "import quorate.ports", "Imports go down only"),
     ("market/planted.py", "import quorate.cohort.selection", "Imports go down only"),
     ("jobs/planted.py", "import quorate.adapters.clock", "Imports go down only"),
+    ("client/planted.py", "import quorate.node.role", "A client does not import the node"),
     ("model/units.py", "import time", "Time, randomness and the world are arguments"),
     ("crypto/digests.py", "import secrets", "Time, randomness and the world are arguments"),
     ("ledger/planted.py", "import sqlite3", "Time, randomness and the world are arguments"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import configparser
 import re
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -36,10 +37,16 @@ def mapped() -> list[str]:
 
 
 def test_every_part_has_its_place() -> None:
-    forwarding = CONTRACTS["importlinter:contract:layers"]["exhaustive_ignores"].split()
     paths = [path for path in SOURCE.iterdir() if path.suffix == ".py" or (path / "__init__.py").exists()]
-    assert sorted(path.stem for path in paths if not path.stem.startswith("_")) == sorted(mapped() + forwarding)
-    assert [name for name in forwarding if f"`{name}/`" not in section("Map")] == []
+    assert sorted(path.stem for path in paths if not path.stem.startswith("_")) == sorted(mapped())
+
+
+def test_no_directory_of_the_source_is_too_large_to_survey() -> None:
+    files = [path for path in repository_files() if path.is_relative_to(SOURCE)]
+    entries = {entry for file in files for entry in (file, *file.parents) if SOURCE in entry.parent.parents}
+    sizes = Counter(entry.parent for entry in entries)
+    del sizes[SOURCE / "guest" / "starter"]  # released editions name its files
+    assert {name_of(directory): size for directory, size in sizes.items() if size > 45} == {}
 
 
 def test_the_order_is_that_of_the_import_contract() -> None:

@@ -43,7 +43,7 @@ def test_names_bound_are_found() -> None:
 
 def test_public_names_are_those_of_all_and_few() -> None:
     exported = set(getattr(quorate, "__all__", ()))
-    local = {"importlib", "sys", "TYPE_CHECKING", "name"}  # what a lazy `__getattr__` needs
+    local = {"importlib", "sys", "TYPE_CHECKING", "name", "find_spec"}  # what lazy names and old paths need
     assert names_bound_in((SOURCE / "__init__.py").read_text()) - local <= exported
     assert len(exported) <= NAMES_MAX
     assert len(exported) == len(getattr(quorate, "__all__", ()))

@@ -44,7 +44,7 @@ def surface(tree: Path) -> set[str]:
     typed = {line.rpartition(": ")[0].rstrip() for line in both}  # a field with its type needs no line of its own
     graphql = tree / "docs" / "spec" / "schema.graphql"
     return {
-        *names.lines_of_release(names.shown_in(tree)),
+        *names.lines_of_release(names.promised_in(tree)),
         *commands.lines(),
         *routes.lines(description),
         *(routes.graphql_lines(graphql.read_text(encoding="utf-8")) if graphql.exists() else ()),

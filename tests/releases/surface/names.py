@@ -1,7 +1,7 @@
 """The Python surface as lines: names with their arguments, and the errors.
 
 A name is written as the way to it: `quorate.Job.builder().wasm` is the method `wasm` of what `Job.builder()` returns,
-and `quorate.errors:BadSeal` is a name that a document imports. So a class may move or get another name inside the
+and `quorate.errors:BadSeal` is a name in that module. So a class may move or get another name inside the
 package, as long as the way leads to it.
 """
 
@@ -20,8 +20,6 @@ from typing import Any
 
 import msgspec
 
-MODULES = ("quorate", "quorate.shares", "quorate.proofs")
-IMPORT = re.compile(r"^\s*(?:>>> )?from (quorate\.[\w.]+) import (\([^)]*\)|[\w, ]+)", re.MULTILINE)
 PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|call|len|[gs]etitem|contains|r?(add|sub|mul|truediv|matmul))__")
 """What `with`, `for` and operators call."""
 SIMPLE = (bool, int, float, str, bytes)
@@ -30,21 +28,17 @@ INNER = ("api", "folder", "placer", "policies", "proposer", "tier")
 ABSENT = object()
 
 
-def shown_in(tree: Path) -> list[str]:
-    """What the release exports, its errors, and what its documents and examples import."""
+def promised_in(tree: Path) -> list[str]:
+    """Return the release's errors, and the names that its reference lists under "Public import paths"."""
+    table = (
+        (tree / "docs" / "reference" / "python.md").read_text(encoding="utf-8").partition("## Public import paths")[2]
+    )
     found = []
-    for module in MODULES:
-        if (loaded := _module(module)) is not ABSENT:
-            found += [f"{module}:{name}" for name in loaded.__all__]
+    for module, names in re.findall(r"(?m)^\| `([\w.]+)` \| (.+) \|$", table):
+        found += [f"{module}:{name}" for name in re.findall(r"\w+", names)]
     errors = importlib.import_module("quorate.errors")
     found += [f"quorate.errors:{name}" for name, kind in vars(errors).items() if _is_error(kind)]
-    files = [tree / "README.md", *(tree / "docs").rglob("*.md")]
-    files += [path for part in ("examples", "contracts") for path in (tree / part).rglob("*") if path.is_file()]
-    for path in sorted(path for path in files if path.suffix in (".md", ".py")):
-        for module, names in IMPORT.findall(path.read_text(encoding="utf-8")):
-            found += [f"{module}:{name.split()[0]}" for name in names.strip("()").split(",") if name.strip()]
-    # A tutorial also imports modules that its reader is to write.
-    return [way for way in dict.fromkeys(found) if _resolved(way) is not ABSENT]
+    return list(dict.fromkeys(found))
 
 
 def lines_of_release(roots: list[str]) -> Iterator[str]:

@@ -1,1 +1,0 @@
-"""An entry of release 0.2.0."""
