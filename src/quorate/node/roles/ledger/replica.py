@@ -1,10 +1,9 @@
-"""Keeps the ledger on one node: saves its blocks, signs their checkpoints, and answers transactions and questions.
+"""A ledger replica: it saves blocks, signs their checkpoints, and responds to transactions and queries.
 
-`quorate.ledger` has the rules of the ledger. This file adds its disk and key. Order, time and entropy of blocks are up
-to the two subclasses, the sequencer and the validator. If a block cannot be saved, the process ends.
+`quorate.ledger` has the rules of the ledger, and this module adds storage and signing. The two subclasses, sequencer
+and validator, decide the order, time and entropy of blocks. If a block cannot be saved, the process exits.
 
-A replica starts from a snapshot (`Snapshots`). Beside its loop it checks older blocks (`history_check`) and removes
-them after some days (`pruning`).
+A replica starts from a snapshot. In the background it verifies (`history_check`) and deletes (`pruning`) old blocks.
 """
 
 from __future__ import annotations
@@ -72,15 +71,15 @@ LENT = "posted_result"
 
 
 class Submissions(NamedTuple):
-    """Transactions for blocks, and their stamps by digest. `submitters` has the nodes that brought each one, by signer
-    and id. They get the answers."""
+    """Transactions that wait for a block, with their stamps by digest. `submitters` maps each transaction's signer and
+    id to the nodes that sent it, which receive the response."""
 
     transactions: list[AuthenticatedTx]
     stamps: dict[bytes, Stamp]
     submitters: defaultdict[bytes, set[NodeId]]
 
     def add(self, tx: AuthenticatedTx, *submitters: NodeId) -> None:
-        """Adds a transaction once, even if several nodes bring it."""
+        """Add a transaction only once, even if several nodes submit it."""
         if tx.signer + tx.id not in self.submitters:
             self.transactions.append(tx)
         self.submitters[tx.signer + tx.id].update(submitters)
@@ -89,14 +88,14 @@ class Submissions(NamedTuple):
 class LedgerReplica(Role, ABC):
     def __init__(self, node: Node, pace: HistorySettings) -> None:
         self.node = node
-        if node.genesis.verifier is not None:  # with another file, this ledger could judge a proof otherwise
+        if node.genesis.verifier is not None:  # fail early: a different verifier could judge proofs differently
             from quorate.verify.stark.network_system import load_network_system
 
             load_network_system(node.genesis.verifier)
         self._unsaved: dict[int, tuple[Final, ...]] = {}
-        """The rows for the archive that are still in the state, by the height of their block."""
+        """The archive rows that stay in the in-memory state until their block is saved, by block height."""
         self._awaiting: dict[bytes, set[NodeId]] = {}
-        """Who brought the transactions that get their answer with the next block."""
+        """The submitters of transactions whose response depends on the draw in the next block."""
         self.pace = pace
         self.proof_checks = ProofChecks(node)
         self.records = LedgerRecords(node.ports.store, node.genesis, node.identity.bundle)
@@ -140,17 +139,17 @@ class LedgerReplica(Role, ABC):
     def _schedule(self) -> None:
         due = self.overdue.next_ms()
         if due is not None:
-            # Ledger time is civil time, but timers use the steady clock. So check again at least every minute.
+            # Ledger time is wall-clock time, but timers use the steady clock. So check again at least every minute.
             wait = min(max(due - self.node.ports.clock.now_ms(), 10), 60_000)
             self._close_overdue.set(Millis(self.node.now() + wait))
 
     def _overdue(self, key: bytes, turn: Turn) -> None:
-        """Closes agreements that nobody else has closed in time."""
+        """Close the agreements that nobody else has closed in time."""
         self._close(self.overdue.take(self.state, self.node.ports.clock.now_ms()), turn)
         self._schedule()
 
     def _call_again(self, key: bytes, turn: Turn) -> None:
-        """Tells the members again that have not answered a roll call, if they can be reached."""
+        """Resend a roll call, which asks members to show that they are online, to those that have not responded."""
         waiting, asked = self.rolls.unanswered(self.state), self.state.roll
         there = (self.node.peers() | {self.node.node_id}).intersection(waiting)
         if there and asked is not None:
@@ -165,13 +164,13 @@ class LedgerReplica(Role, ABC):
     # History --------
 
     def _on_history_alarm(self, key: bytes, turn: Turn) -> None:
-        """On a quiet ledger, the end of this turn also takes the last snapshot of a period."""
+        """Start the history upkeep. On an idle ledger, the end of this turn also takes a period's last snapshot."""
         self.node.spawn(self._tend_history())
 
     async def _tend_history(self) -> None:
-        """Checks and removes old blocks. Those from before this start are checked however young they are."""
+        """Check and prune old blocks. Blocks from before this process started are checked regardless of age."""
         now_ms = self.node.ports.clock.now_ms
-        with contextlib.suppress(DiskFull):  # the next alarm tries again
+        with contextlib.suppress(DiskFull):  # the next alarm retries
             async with self._history:
                 await self._pruner.prune(self._believed_ms())
                 while await self._check.step(max(self._resumed_ms, now_ms() - self.pace.check_after_ms)):
@@ -179,7 +178,7 @@ class LedgerReplica(Role, ABC):
         self._history_alarm.set(Millis(self.node.now() + self.pace.look_ms))
 
     def _believed_ms(self) -> int:
-        """Removal cannot be undone, so it follows the expiry index, which distrusts a wall clock that leaps ahead."""
+        """Return the time for pruning. That is irreversible, so use the expiry index's time, which resists jumps."""
         self.node.expiry_index.catch_up()
         return self.node.expiry_index.believed_ms
 
@@ -188,11 +187,11 @@ class LedgerReplica(Role, ABC):
             self.snapshots.take(self.state_to_pack(), self.journal.edge(), turn)
 
     def state_to_pack(self) -> State:
-        """The state without the rows of the archive, saved or not."""
+        """Return the state for a snapshot: without any archive rows, saved or not."""
         return evict_rows(self.state, (row for final in self._unsaved.values() for row in final))
 
     async def adopt(self, content: bytes, beside: Sequence[Row]) -> None:
-        """Goes on from the snapshot of another node, which the caller has checked. Saves it together with `beside`."""
+        """Continue from another node's snapshot, which the caller has verified. Save it with the rows `beside`."""
         async with self._history:
             await self.snapshots.adopt(content, beside)
             self._resume()
@@ -223,7 +222,7 @@ class LedgerReplica(Role, ABC):
         turn.send(message.sender, list_obligations(self.state, message.sender, ask), after_save=True)
 
     def _next_block_ms(self) -> int:
-        """The earliest time that the next block is expected to have."""
+        """Return the earliest time that the next block is expected to have."""
         return self.node.ports.clock.now_ms()
 
     def _asked_contract(self, message: Message, turn: Turn) -> None:
@@ -232,7 +231,7 @@ class LedgerReplica(Role, ABC):
         turn.send(message.sender, head, after_save=True)  # only after the block with this head is saved
 
     def _posted(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
-        """If the disk is nearly full, the ledger accepts only transactions that end running agreements."""
+        """Accept a transaction for ordering. If the disk is nearly full, refuse those that start new work."""
         row = TRANSACTIONS[tx.signed.noun]
         if self.node.disk.lack and row.is_new_work and tx.signer + tx.id not in self.state.answered:
             turn.send(submitter, answer_to(tx, NOT_NOW, self.node.disk.lack), after_save=False)
@@ -240,12 +239,12 @@ class LedgerReplica(Role, ABC):
         self._order(tx, submitter, turn)
 
     def _postpone(self, tx: AuthenticatedTx, check: ProofCheck, submitters: Iterable[NodeId]) -> None:
-        """Verifies the proof in a transaction beside the loop, and then takes the transaction again."""
+        """Verify the proof in a transaction in the background, and then submit the transaction again."""
         keys = self.state.bundle(tx.signer)
         waiting = sorted(submitters)
 
         def resume(has_verdict: bool, turn: Turn) -> None:
-            # If the signer's keys were replaced or a stamp was dropped meanwhile, only a repetition is good.
+            # If the signer's keys were replaced or a stamp was evicted meanwhile, the submitter must resend it.
             has_stamps = all(self.node.stamps.find(signed.stamp) for signed in (tx.signed, *quoted(tx.value)))
             for submitter in waiting:
                 if not has_verdict:
@@ -257,11 +256,11 @@ class LedgerReplica(Role, ABC):
 
     @abstractmethod
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
-        """Puts a transaction on its way into a block."""
+        """Queue a transaction for inclusion in a block."""
 
     @abstractmethod
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
-        """Signs transactions that close overdue agreements, and puts them on their way."""
+        """Sign and queue the transactions `due`, which close overdue agreements."""
 
     def _standing(self, providers: Sequence[NodeId]) -> Standing:
         now = self.node.ports.clock.now_ms()
@@ -288,7 +287,7 @@ class LedgerReplica(Role, ABC):
         self._snapshot_if_due(turn)
 
     def record(self, produced: Produced, batch: Sequence[AuthenticatedTx], submitted: Submissions, turn: Turn) -> None:
-        """Takes the state after `batch`, saves its block, and answers."""
+        """Adopt the state after `batch`, save its block, and send the responses."""
         keep_posted(self.node, self.state, produced, batch, turn)
         self._services_before, self.state = self.state.services, produced.state
         if produced.block is not None:
@@ -304,13 +303,12 @@ class LedgerReplica(Role, ABC):
         self._note(produced)
 
     def refuse_unforeseen(self, tx: AuthenticatedTx, submitted: Submissions, turn: Turn) -> None:
-        """Answers a transaction that caused an unforeseen error. No block records it."""
+        """Refuse a transaction that caused an unexpected error. No block records it."""
         for submitter in sorted(submitted.submitters[tx.signer + tx.id]):
             turn.send(submitter, answer_to(tx, Status.MALFORMED, CANNOT_APPLY), after_save=False)
 
     def _save_block(self, produced: Produced, block: Block, submitted: Submissions, turn: Turn) -> None:
-        """Saves the block and the rows that will never change again. These rows are removed from memory after the
-        save."""
+        """Save the block and its final rows, which never change again and are evicted from memory after the save."""
         keys = dict.fromkeys(posted.transaction.stamp for posted in block.transactions)
         stored = encode_block(block, (submitted.stamps[key] for key in keys))
         turn.save(BLOCK, height_key(block.height), stored)
@@ -342,7 +340,7 @@ class LedgerReplica(Role, ABC):
             self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS))
 
     def _trace(self, event: Value) -> None:
-        """The ledger's span of a job is the time in which it held the money."""
+        """Record a tracing span for the time during which the ledger held a settled job's money in escrow."""
         if not isinstance(event, Settlement) or not self.node.telemetry.traces(event.job):
             return
         if escrow := self.state.escrows.get(event.agreement):
@@ -370,9 +368,8 @@ class LedgerReplica(Role, ABC):
                 turn.send(party, proven, after_save=True)
 
     def _concerned(self, event: bytes) -> set[NodeId]:
-        """The nodes that are told about an event: always the requester's node. Members that took part are told about
-        the end of the agreement, and members that may have taken part about windows. Others can post a transaction and
-        get the event in the answer."""
+        """Return the nodes to notify of an event. For an agreement that is the requester's node, plus all members when
+        its time windows open, and the participants when it is settled. Submitters get the event in any case."""
         kind = event_type(event)
         if kind is None:
             return set()
@@ -405,16 +402,16 @@ def answer_to(tx: AuthenticatedTx, status: str, detail: str) -> Answer:
 
 
 def replay_work(block: Block, row: bytes) -> int:
-    """What the replay of a stored block costs, in small transactions."""
+    """Return the cost of replaying a stored block, in units of one small transaction."""
     return 1 + len(block.transactions) + len(row) // WORK_BYTES
 
 
 class Snapshots:
-    """Starts the ledger from its newest snapshot, and takes the next one when it is due.
+    """Loads the ledger from its newest snapshot, and takes the next snapshot when it is due.
 
-    A thread packs and signs a snapshot while the loop goes on; that is safe because a state never changes. A
-    snapshot is saved after its block, and nothing waits for it. If it is lost, the next start replays some more
-    blocks. `work` is what a replay of the blocks after the newest snapshot costs. At `work_max` the next one is due.
+    A thread packs and signs a snapshot while the loop continues, which is safe because a state is immutable. A snapshot
+    is saved after its block, and nothing waits for it: if it is lost, the next start replays more blocks. `work` is the
+    cost of replaying the blocks after the newest snapshot. At `work_max` the next one is due.
     """
 
     def __init__(self, records: LedgerRecords, identity: Identity, pace: HistorySettings) -> None:
@@ -426,7 +423,7 @@ class Snapshots:
         self._writing = asyncio.Lock()
 
     def resume(self) -> tuple[State, Journal]:
-        """The ledger after its last block. Raises WorldError if the store does not lead there."""
+        """Load the newest snapshot and replay the later blocks. Raise WorldError if the store is inconsistent."""
         records = self._records
         reached = max([records.marks.checked, *records.heights()])
         state, journal = records.ledger_at(reached)
@@ -438,7 +435,7 @@ class Snapshots:
         return state, journal
 
     async def adopt(self, content: bytes, beside: Sequence[Row]) -> None:
-        """Makes the snapshot of another node the beginning of this history, which has no block at its height."""
+        """Store another node's snapshot as the start of this history, which has no block at that height."""
         state = self._records.state_in(content)
         rows = snapshot_rows(state.height, sign_head(state, content, blob_digest(b""), self._identity), content)
         await self._records.mark([*rows, *beside], base=state.height, checked=state.height)
@@ -461,11 +458,12 @@ class Snapshots:
             await self._records.add(state.height, head, content)
 
 
-# Keeps the large results that members have posted, and lends each to the node that pays for it.
+# Large results that members post to the ledger are stored here, for download by the requester's node.
 
 
 def keep_posted(node: Node, before: State, produced: Produced, batch: Sequence[AuthenticatedTx], turn: Turn) -> None:
-    """The state drops the parts with the last one, so they are gathered from the state `before` and the block."""
+    """Store completed result uploads. The last part clears the earlier ones from the state, so read them in
+    `before`."""
     gathered: dict[NodeId, tuple[bytes, ...]] = {}
     for reply, tx in zip(produced.replies, batch, strict=True):
         part = tx.value

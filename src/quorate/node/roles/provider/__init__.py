@@ -1,1 +1,1 @@
-"""A provider: offers what this machine can do, runs guests for others, and votes."""
+"""The provider role: it offers this machine's capacity, runs programs for others, and votes on their results."""

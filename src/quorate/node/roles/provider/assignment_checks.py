@@ -1,5 +1,4 @@
-"""A member's checks of an assignment before it spends anything on it (protocol message 6), in the order of the
-protocol."""
+"""The checks that a provider makes on a job assignment (protocol message 6) before it spends any work on the job."""
 
 from __future__ import annotations
 
@@ -28,7 +27,7 @@ from quorate.privacy.tiers import tier_of
 def refusal_of(
     state: LeaseState, offer: Offer, validator_history: ValidatorHistory, envelope_codec: EnvelopeCodec, now_ms: Millis
 ) -> str:
-    """The first check that the assignment fails, in a few words. Empty if it passes all checks."""
+    """Run the checks in protocol order. Return a short reason for the first failure, or "" if all pass."""
     try:
         unfunded = (
             _signatures(state, envelope_codec)
@@ -41,7 +40,7 @@ def refusal_of(
 
 
 def policy_refusal(state: LeaseState, node: Node) -> str:
-    """Why the operator's own policy refuses the job, if it does."""
+    """Return why the operator's own policy refuses the job, or "" if it allows the job."""
     if not node.policies.book:
         return ""
     member = node.members.get(state.node)
@@ -71,7 +70,7 @@ def _escrow(state: LeaseState, offer: Offer, validator_history: ValidatorHistory
     event = None if terms.channel else decode(brief.escrow.event, EscrowOpened)
     if event and event.agreement != state.agreement_id:
         return "escrow of another agreement"
-    # Not `remembered_digest`: its cache would keep a thousand large rosters that nobody has checked.
+    # Avoid `remembered_digest`, whose cache would keep a thousand large, unverified rosters.
     named = event.panel.roster == brief.roster if event and event.panel else value_digest(brief.roster) == terms.roster
     if not named:
         return "another roster"
@@ -86,14 +85,14 @@ def _escrow(state: LeaseState, offer: Offer, validator_history: ValidatorHistory
 
 
 def _channel(state: LeaseState, now_ms: Millis) -> str:
-    """No ledger has checked the terms of a job that a channel pays, so its payee does."""
+    """Check the terms of a job that is paid through a channel. The ledger does not check these, so the payee must."""
     brief, terms, job = state.context, state.terms, state.job
     if not terms.channel:
         return ""
     check_channel(job, terms, brief.roster, decode(brief.escrow.event, ChannelOpened))
     if brief.offer is None or value_digest(brief.offer) != brief.roster.entries[0].offer:
         return "not the offer of the roster"
-    if brief.offer.answers:  # only the ledger holds such an offer to the jobs that were asked for
+    if brief.offer.answers:  # a bid for specific jobs, which only the ledger can enforce
         return "a channel pays only standing prices"
     if brief.offer.expires_ms <= now_ms:
         return "offer expired"
@@ -118,6 +117,6 @@ def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
     if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:
         return "job expired"
     if terms.settle_by_ms + CLOCK_SKEW_MS_MAX < now_ms:
-        return "agreement expired"  # the ledger limits this date, and not the job's
+        return "agreement expired"  # the ledger bounds this date, but not the job's expiry
     found = misfit(job.core, offer)
     return f"it {found.sentence}"[:120] if found else ""

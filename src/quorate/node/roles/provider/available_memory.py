@@ -1,6 +1,6 @@
 """Divides the memory of a provider's machine among its guests and models.
 
-What is free at a start does not count, because an offer is valid for much longer.
+The shares are based on total memory and not on what is free at startup, because an offer stays valid for long.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ EVERYDAY_BYTES = 1024 * MIB
 
 
 def memory_of_provider(config: NodeConfig, sold: Iterable[str] = ()) -> int:
-    """Return the bytes that all guests of this provider may use together. The models among the `sold` functions take
-    their weights from that memory, down to what their own calls need."""
+    """Return the bytes that all guests of this provider may use together. The weights of the models among the `sold`
+    functions are subtracted, but enough is left for a call of each model."""
     models = [model for name in sold if (model := find_model(name))]
     left = memory_for_a_guest(1, config.providers_here, sum(model.loaded_bytes for model in models))
     needed = max((power_of_two_in(2 * model.call_memory_bytes - 1) for model in models), default=0)
@@ -32,8 +32,7 @@ def memory_of_provider(config: NodeConfig, sold: Iterable[str] = ()) -> int:
 
 
 def require_room(model: CatalogueModel, providers: int = 1) -> None:
-    """Raises UnsupportedMachine unless each provider can load the model and run one call. Models that are loaded
-    already have taken their part of the free memory."""
+    """Raise UnsupportedMachine unless the currently free memory lets each provider load the model and run one call."""
     free_bytes = memory_available()
     needs = {
         one.name: providers * (one.loaded_bytes + one.call_memory_bytes) for one in (*models_of(model.task), model)
@@ -49,9 +48,9 @@ def require_room(model: CatalogueModel, providers: int = 1) -> None:
 
 
 def within_caps(config: NodeConfig, sold: Iterable[str] = ()) -> NodeConfig:
-    """The configuration with the slots and the memory for a guest that machine, profile and stated cores leave. The
-    jail of a worker is sized by this, so the self-test must not offer more. One guest may have all the memory of its
-    provider, because `memory_gate.py` then lets the others wait."""
+    """Return `config` with the slots and guest memory reduced to what the machine, its profile and stated cores allow.
+    Jails are sized by this, so the offer must not promise more. One guest may use all of its provider's memory, because
+    `memory_gate.py` then makes the others wait."""
     slots, profile = _count_slots(config), profile_named(config.device_profile)
     guests = _count_guests(config)
     share = min(config.guest_memory_bytes_max, memory_of_provider(config, sold))
@@ -66,7 +65,7 @@ def count_allowed_cores(config: NodeConfig) -> int:
     """Return how many cores all programs of the provider may use together, or 0 if its operator has set no limit."""
     if profile_named(config.device_profile) is None:
         return config.stated_cpu_cores
-    # The memory of a profile is divided among so many guests, so no more may run in all engines together.
+    # A profile's memory is divided among this many guests, so no more may run in all engines together.
     guests = _count_guests(config)
     return min(guests, config.stated_cpu_cores or guests)
 
@@ -80,6 +79,6 @@ def _count_guests(config: NodeConfig) -> int:
 
 
 def slots_for_each(providers: int) -> int:
-    """The slots of new providers that share this machine. They have fewer than it has cores if that leaves each guest
-    the memory for everyday work. Two remain, so that a short job can run beside a long one."""
+    """Return the number of slots for each new provider on this machine. It is below the number of cores if each guest
+    would otherwise get less than `EVERYDAY_BYTES`. Memory never cuts it below two, so a long job cannot block all."""
     return min(slots_default(), max(2, memory_total() // (max(1, providers) * EVERYDAY_BYTES)))

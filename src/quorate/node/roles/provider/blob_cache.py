@@ -1,4 +1,4 @@
-"""Keeps small blobs of running jobs, and programs in use, in the memory of a provider."""
+"""Caches the small blobs of running jobs, and the programs in use, in a provider's memory."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from quorate.model.units import Digest, NodeId
 from quorate.node.node import Node
 
 HELD_MAX = 1024
-"""A blob above INLINE_BYTES_MAX takes more than one of these places."""
+"""The capacity of the cache, in entries. A blob above INLINE_BYTES_MAX counts as several entries."""
 SEEN_MAX = 1024
-"""Of how many larger blobs a provider remembers that they are on its disk."""
+"""How many digests of larger blobs are remembered as being on disk."""
 
 
 class BlobCache:
-    """The blobs of one node, the small ones of them in memory."""
+    """Reads a node's blobs through an in-memory cache."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -24,17 +24,16 @@ class BlobCache:
         self._seen = FIFOCache[bytes, None](SEEN_MAX)
 
     def has(self, digest: Digest) -> bool:
-        """Whether a run can surely have this blob without waiting for a peer. `get_or_fetch` mends it if that is no
-        longer true."""
+        """Return whether the blob is known to be local. If it has since been lost, `get_or_fetch` fetches it again."""
         return digest in self._held or digest in self._seen or self._node.ports.blobs.small(digest) is not None
 
     def hold(self, digest: bytes, data: bytes) -> None:
-        """Keeps a blob in memory if it is small."""
+        """Cache a blob if it is small."""
         if len(data) <= INLINE_BYTES_MAX and digest not in self._held:
             self._held[digest] = data
 
     def hold_inline(self, digest: Digest, data: bytes) -> None:
-        """Keep a blob that came with a brief."""
+        """Cache a blob that arrived together with a job's description."""
         if len(data) <= PIECED_BLOB_BYTES_MAX:
             self._held.setdefault(digest, data)
 
@@ -52,8 +51,7 @@ class BlobCache:
         return data
 
     async def get_or_fetch(self, digest: Digest, source: NodeId) -> bytes | None:
-        """The blob. If the local copy is corrupt, reading removes it, and the blob is fetched again, first from
-        `source`."""
+        """Return a blob. If it is missing or corrupt locally, fetch it from peers, trying `source` first."""
         data = await self.get(digest)
         if data is None:
             await self._node.fetcher.fetch((digest,), (source,), self._node.peers())

@@ -1,7 +1,7 @@
 """Measures cores, storage and bandwidth for an offer, in a few milliseconds. An operator may offer less, never more.
 
-The bandwidth is what this machine can take in: bytes through a socket and the digest, and no more than its network card
-reports. Nothing here measures the line to a peer. An operator with a slow line should state a lower number.
+The bandwidth is the rate at which this machine can receive and hash bytes from a local socket, capped by its network
+card's speed. The connection to peers is not measured, so an operator with a slow one should state a lower number.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ REMEMBERED = "measured.json"
 
 
 class MachineFigures(NamedTuple):
-    """Measured figures, or those that an operator has stated. Zero stands for one that was not stated."""
+    """A machine's capacity, as measured or as stated by its operator. Zero means that a figure was not stated."""
 
     cpu_cores: int = 0
     storage_bytes: int = 0
@@ -42,12 +42,12 @@ _OPTIONS = (("cpu-cores", 1, "cores"), ("storage-mib", MIB, "MiB"), ("bandwidth-
 
 
 def measured_machine(folder: Path) -> MachineFigures:
-    """`folder` need not exist yet."""
+    """Measure this machine. Storage is the free space on the disk of `folder`, which need not exist yet."""
     return MachineFigures(cores_usable(), measure_free_bytes(folder), min([_intake_per_s(), *card_speeds()]))
 
 
 def require_measured(stated: MachineFigures, measured: MachineFigures) -> None:
-    """Raises AboveCap for the first figure that is higher than the measured one."""
+    """Raise AboveCap for the first stated figure that is higher than the measured one."""
     for (option, unit, word), said, most in zip(_OPTIONS, stated, measured, strict=True):
         if said > most:
             limit, fix = (
@@ -58,12 +58,12 @@ def require_measured(stated: MachineFigures, measured: MachineFigures) -> None:
 
 
 def offered_machine(config: NodeConfig) -> MachineFigures:
-    """Raises AboveCap for a figure in the configuration that the machine cannot have. A node still starts if its disk
-    has filled or if it is busy, and then offers less than was stated."""
+    """Return the capacity to offer. Raise AboveCap if the configuration states a figure that the machine can never
+    reach. If the disk has merely filled up or the machine is busy, offer less than was stated."""
     found, disk = measured_machine(config.folder), os.statvfs(config.folder)
     stated = MachineFigures(config.stated_cpu_cores, config.stated_storage_bytes, config.stated_bandwidth_bytes_per_s)
     require_measured(stated, MachineFigures(found[0], disk.f_blocks * disk.f_frsize, NOISE * found[2]))
-    # An offer is valid for long, and must not change with every blob.
+    # Storage is rounded, because an offer is long-lived and must not change with every blob.
     storage = stated.storage_bytes if 0 < stated.storage_bytes <= found.storage_bytes else 0
     own_share = found.storage_bytes // config.providers_here + _data_set_bytes(config.folder)
     bandwidth = steady(config.folder, "bandwidth_bytes_per_s", found.bandwidth_bytes_per_s)
@@ -77,28 +77,28 @@ def offered_machine(config: NodeConfig) -> MachineFigures:
 
 
 def _data_set_bytes(folder: Path) -> int:
-    """The data sets that a provider has fetched earlier count as storage, because they make room for new ones."""
+    """Return the size of cached data sets. They count as available storage, because they are evicted for new ones."""
     with contextlib.suppress(OSError):
         return sum(chunk.stat().st_size for chunk in folder.glob("data/*/*"))
     return 0
 
 
 def steady(folder: Path, name: str, figure: int) -> int:
-    """The figure of an earlier start, unless this one differs by more than noise. Each new figure makes a new offer,
-    and the ledger takes only a few."""
+    """Return the saved figure of an earlier start if `figure` is within `NOISE` of it, or else round and save `figure`.
+    Each new figure needs a new offer, and the ledger accepts only a few."""
     path, known = folder / REMEMBERED, dict[str, int]()
     with contextlib.suppress(OSError, msgspec.MsgspecError):
         known = msgspec.json.decode(path.read_bytes(), type=dict[str, int])
     if name in known and figure // NOISE <= known[name] <= figure * NOISE:
         return known[name]
     known[name] = figure - figure % 10 ** max(0, len(str(figure)) - 2)
-    with contextlib.suppress(OSError):  # a torn file only costs a new offer
+    with contextlib.suppress(OSError):  # a partly written file only causes a new offer
         path.write_bytes(msgspec.json.encode(known))
     return known[name]
 
 
 def cores_usable(proc: Path = PROC, cgroups: Path = CGROUPS) -> int:
-    """The cores that this process may run on, or fewer if a control group of version 2 gives it less time."""
+    """Return the number of cores that this process may use, considering its affinity and any cgroup v2 CPU quota."""
     found = [len(os.sched_getaffinity(0))]
     with contextlib.suppress(OSError):
         inner = Path((proc / "self" / "cgroup").read_text().partition("0::")[2].strip().lstrip("/"))
@@ -110,7 +110,8 @@ def cores_usable(proc: Path = PROC, cgroups: Path = CGROUPS) -> int:
 
 
 def card_speeds(proc: Path = PROC, cards: Path = CARDS) -> list[int]:
-    """In bytes a second, of the card with the default route. Wireless and virtual cards report nothing."""
+    """Return the default route's card speed in bytes per second, or [] if unknown, as for wireless and virtual
+    cards."""
     with contextlib.suppress(OSError, ValueError):
         for card, target, *_ in map(str.split, (proc / "net" / "route").read_text().splitlines()):
             if target == "00000000" and (megabits := int((cards / card / "speed").read_text())) > 0:
@@ -119,7 +120,7 @@ def card_speeds(proc: Path = PROC, cards: Path = CARDS) -> list[int]:
 
 
 def _intake_per_s() -> int:
-    """The best of a few tries, so that other programs hardly change it."""
+    """Measure how many bytes per second can be received and hashed. The best of several tries filters out noise."""
     piece, took_ns = bytes(PIECE_BYTES), []
     ours, theirs = socket.socketpair()
     with ours, theirs:

@@ -1,4 +1,4 @@
-"""Keeps the presentations of this node in its offer, and as blobs that requesters can fetch."""
+"""Publishes the credentials that this node presents: their digests in its offer, and their content as blobs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class CredentialPublisher:
         self._stored: tuple[tuple[Digest, ...], int] = (), 0
 
     async def digests(self, offer_ms: int = 0) -> tuple[Digest, ...]:
-        """Stores the blobs again for each new offer, so that they are not swept. After a fault, the last ones stay."""
+        """Store the credentials, again for each new offer so they do not expire. On error, return the last digests."""
         with suppress(QuorateError):
             shown = [one.encode() for one in self._folder.shown(did_of(self._node.node_id))[:CREDENTIALS_MAX]]
             digests = tuple(map(blob_digest, shown))

@@ -1,7 +1,7 @@
-"""Fetches the data sets of a lease, and opens their blocks while the guest reads.
+"""Fetches the data sets of a provider's job, and decrypts their blocks while the guest reads them.
 
-A member asks only the requester's node, because a question tells the address of the set. It checks that each chunk has
-its digest and opens before the guest starts, so that nobody gets hours of work for a run that cannot end.
+A provider fetches only from the requester's node, because a request reveals the set's address. It verifies that every
+chunk has the right digest and decrypts before the guest starts, so that no run is wasted on unreadable data.
 """
 
 from __future__ import annotations
@@ -35,18 +35,18 @@ from quorate.node.transfers.range_requests import PAUSE_S, PLACES, DownloadPlace
 
 RANGE_BYTES = 4 * SEALED_BLOCK_BYTES
 ABSENCE_S_MAX = 300
-"""How long a member waits for a node that does not answer. That is enough for a restart."""
+"""How long a provider waits for a node that does not respond. That is enough for a restart."""
 COPIES_MAX = 2
-"""How often a member fetches a chunk that comes with another digest."""
+"""The number of attempts to fetch a chunk that arrives with the wrong digest."""
 
 
 class DataUnavailable(Exception):
-    """This member cannot read a data set. The text is its refusal, so it names no file."""
+    """This provider cannot read a data set. The message is sent as its refusal, so it must not name a local file."""
 
 
 class WantedSet(NamedTuple):
-    """A data set of one lease. `is_wanted` says whether the lease still needs it. The requester's node
-    fetches the large files of a result in the same way, but has no `cipher`."""
+    """A data set to fetch for one job. `is_wanted` returns whether the job still needs it. The requester's node fetches
+    the large files of a result in the same way, but without a `cipher`."""
 
     use: DataUse
     address: Digest
@@ -65,7 +65,7 @@ def wanted_set(data: DataSet, source: NodeId, is_wanted: Callable[[], bool], cap
 
 
 class MemberData:
-    """The data sets of one provider. At most `PLACES` chunks are in its memory. Its methods raise DataUnavailable."""
+    """Fetches and reads a provider's data sets, with at most `PLACES` chunks in memory. Raises DataUnavailable."""
 
     def __init__(self, node: Node) -> None:
         self._store = node.data
@@ -75,8 +75,8 @@ class MemberData:
         self._fetching: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
 
     async def fetch(self, wanted: WantedSet, damaged: int | None = None) -> WantedSet:
-        """Fetch the chunks that are missing or `damaged`, and return `wanted` with whether it `is_new` here.
-        Jobs over one set take turns, so each chunk comes once."""
+        """Fetch the chunks that are missing or `damaged`. Return `wanted` with `is_new` set if all were missing.
+        Fetches of the same set are serialized, so each chunk is downloaded once."""
         data = wanted.use.digest
         try:
             async with self._fetching.setdefault((data, wanted.source), asyncio.Lock()):
@@ -95,17 +95,17 @@ class MemberData:
             raise DataUnavailable("the provider's disk cannot store a data set") from None
 
     async def fetch_chunk(self, wanted: WantedSet, number: int) -> None:
-        """Fetch, check and store one chunk of a set that the store expects. Also raises DiskFull and WorldError."""
+        """Fetch, check and store one chunk of a set that the store expects. Also raise DiskFull and WorldError."""
         async with self._places.of(wanted.source):
             await self._store.put(wanted.use.digest, number, await self._intact_chunk(wanted, number))
 
     def source_for(self, sets: tuple[WantedSet, ...], program: Program) -> BlockSource:
-        """Whole chunks save changes of thread for an engine that reads all of its data before the run."""
+        """Return a block reader. An engine that copies all data up front gets whole chunks, to save thread switches."""
         return partial(self.block, sets, count=CHUNK_BLOCKS if kind_of(program).copies_data else 1)
 
     async def block(self, sets: tuple[WantedSet, ...], place: int, block: int, count: int = 1) -> bytes:
-        """The plaintext of `count` blocks of the set at `place`, or of fewer where their chunk ends. Fetches the chunk
-        again if the disk has damaged it."""
+        """Return the plaintext of `count` blocks of `sets[place]`, or fewer at the end of a chunk. Fetch the chunk
+        again if the stored copy is corrupt."""
         wanted, number = sets[place], block // CHUNK_BLOCKS
         try:
             return await asyncio.to_thread(self._opened, wanted, block, count)
@@ -123,7 +123,7 @@ class MemberData:
         size = (end - first) * SEALED_BLOCK_BYTES
         sealed = memoryview(self._store.chunks.read(wanted.use.digest, number, place * SEALED_BLOCK_BYTES, size) or b"")
         if wanted.is_new and count == CHUNK_BLOCKS:
-            # The plain copy can then take these pages. A set that a second job uses stays in the cache.
+            # Free the page cache for the plaintext copy. A set that a second job uses stays cached.
             self._store.chunks.drop_cached(wanted.use.digest, number)
         return b"".join(
             wanted.cipher.open_block(block, sealed[at : at + SEALED_BLOCK_BYTES])
@@ -139,7 +139,7 @@ class MemberData:
         raise DataUnavailable(f"chunk {number} of a data set is damaged at the node; `quorate data add` repairs it")
 
     async def _chunk(self, wanted: WantedSet, number: int, size: int) -> bytes:
-        """Asks for as many ranges at once as the link to the node bears."""
+        """Download a chunk in ranges, with as many parallel requests as the connection allows."""
         parts: list[bytes] = []
         while left := range(len(parts) * RANGE_BYTES, size, RANGE_BYTES):
             depth = 1 if wanted.cap or self._fetcher.line else self._ranges.depth(wanted.source)
@@ -151,7 +151,7 @@ class MemberData:
         return b"".join(parts)
 
     async def _range(self, wanted: WantedSet, number: int, at: int) -> bytes | DataUnavailable:
-        """Returns its refusal, so that the other ranges of the chunk end first."""
+        """Download one range. An error is returned and not raised, so that the other ranges finish first."""
         offset = number * SEALED_CHUNK_BYTES + at
         now = asyncio.get_running_loop().time
         until = now() + wanted.absence_s

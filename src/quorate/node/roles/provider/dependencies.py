@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
 
 class ProviderResources(NamedTuple):
-    """An engine for guests, the private key that opens their inputs, and `measure`, which makes the offer from a
-    self-test. `runtimes` has those that the operator installs. Only the provider's role makes the `plugins`."""
+    """What a provider needs: the engine that runs guests, the key that decrypts their inputs, and `measure`, which
+    builds the offer from a self-test. `plugins` are factories, which the provider's role calls."""
 
     engine: Engine
     seal_key: SealKey
@@ -38,12 +38,12 @@ class ProviderResources(NamedTuple):
     native: OfferedScripts | None = None
     plugins: tuple[Callable[[Node], ProviderPlugin | None], ...] = ()
     result_root: Path | None = None
-    """Where runs write the large files of their results before these are sealed."""
+    """The directory where runs write large result files before they are encrypted."""
     checks: MachineChecks | None = None
     cores: CoreLimit = NO_CORE_LIMIT
     """The limit that the engine shares with the enclave and the prover."""
 
     def installed(self, memory_bytes: int) -> tuple[str, ...]:
-        """The capabilities of the runtimes that are there now, for guests with this much memory."""
+        """Return the capabilities of the currently installed runtimes, for guests with this much memory."""
         in_wasm = self.runtimes.capabilities(memory_bytes) if self.runtimes else ()
         return in_wasm + (self.native.capabilities if self.native else ())

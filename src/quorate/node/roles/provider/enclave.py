@@ -1,5 +1,5 @@
-"""The provider's side of its enclave: it answers challenges, hands sealed jobs in, and drains the node if the code of
-the enclave changes. Only ciphertext passes through here."""
+"""Connects a provider to its enclave. It responds to attestation challenges, passes encrypted jobs in, and drains the
+node if the enclave's code changes. Only ciphertext passes through here."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 log = logging.getLogger("quorate.node")
 
 WAITING_MAX = 128
-"""How many challenges of one node may wait. Further ones are dropped; an honest node repeats them."""
+"""How many challenges from one node may be queued. Further ones are dropped; an honest node retries."""
 PAUSE_S = 0.01
-"""After each answer, so that a flood of nonces takes only a part of one core."""
+"""The pause after each response, so that a flood of challenges uses only a part of one core."""
 LOOK_S, UNUSED_LOOK_S = 0.08, 60.0
 
 
 class EnclaveHost:
-    """`running` has the agreements whose guests have a slot in the enclave."""
+    """Drives a provider's enclave. `running` holds the agreements whose guests have started in the enclave."""
 
     def __init__(self, node: Node, launcher: Launcher) -> None:
         self.launcher = launcher
@@ -55,7 +55,7 @@ class EnclaveHost:
         self._news.set()
 
     async def serve(self) -> None:
-        """Answers one challenge of each node in turn, so that no node can crowd out another."""
+        """Respond to the queued challenges round-robin by node, so that no node can starve another."""
         while True:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._news.wait(), UNUSED_LOOK_S if self.launcher.enclave else None)
@@ -84,7 +84,7 @@ class EnclaveHost:
             node.put(partial(_send, sender, found))
 
     async def run(self, order: messages.RunSealed, program: Digest) -> tuple[messages.SealedRun, MemberEvidence] | str:
-        """The sealed outcome with its final evidence, or why there is none. That is empty after a cancellation."""
+        """Run a job. Return the encrypted outcome and its evidence, or the reason for failure ("" if cancelled)."""
         looking = asyncio.ensure_future(self._await_start(order.agreement))
         try:
             done = await self.launcher.ask(order)

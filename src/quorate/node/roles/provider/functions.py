@@ -1,5 +1,5 @@
-"""The functions that an operator sells. `quorate function add` notes each in a file of the home. Every provider of that
-home loads it once in the jail, and offers what it has seen there."""
+"""The functions that an operator sells. `quorate function add` records each in a file in the home directory. Every
+provider of that home test-loads the function in the jail, and offers the build that it loaded."""
 
 from __future__ import annotations
 
@@ -34,16 +34,16 @@ log = logging.getLogger("quorate.node")
 
 LOOK_S = 0.5
 LOOKS_PER_SURVEY = 120
-"""Files and packages change seldom, and to look at them takes much longer than to read the store."""
+"""The polls between full rescans. Files and packages rarely change, and checking them costs far more than a poll."""
 MODEL_RETRY_S = 600
-"""A model that has failed is loaded again after so long, or as soon as it is added again."""
+"""A model that failed to load is retried after this long, or as soon as it is added again."""
 CONVERSION_RETRY_S = 60
 CONVERSION_RETRY_S_MAX = 86_400
-"""The pause doubles: a network that is late at boot is back soon, but each attempt may download gigabytes."""
+"""The backoff limit. A network outage at boot ends soon, but each attempt may download gigabytes."""
 
 
 def model_named(name: str) -> CatalogueModel | None:
-    """The model of this name, or the default of that task. None if an installed package has the name."""
+    """Return the model with this name, or the default for this task. An installed function of that name gives None."""
     model = find_model(name) or next(iter(models_of(name)), None)
     return model if model and all(one.name != name for one in installed_functions()) else None
 
@@ -55,13 +55,13 @@ def needs_conversion(name: str) -> bool:
 
 
 class FunctionStore:
-    """What the providers under `home` are to sell."""
+    """The stored list of the functions that the providers under `home` should sell."""
 
     def __init__(self, home: Path) -> None:
         self._folder = home / "functions"
 
     def check(self, name: str, prices: Prices) -> None:
-        """Raises the UserErrors of `add` that need no test, and so no download."""
+        """Validate the name, prices and count for `add`, without loading or downloading anything."""
         function_program(name)
         for field, amount in msgspec.structs.asdict(prices).items():
             if field != "prove_micro" and (type(amount) is not int or not 0 <= amount <= AMOUNT_MAX):
@@ -83,7 +83,7 @@ class FunctionStore:
     def add(
         self, name: str, prices: Prices, note: Callable[[str], None] = lambda line: None, gpu: str = ""
     ) -> FunctionOffer:
-        """Tests the function, and then sells it or changes its prices. Raises a UserError or WorldError."""
+        """Test the function, and then put it on sale or change its prices. Raise a UserError or WorldError."""
         self.check(name, prices)
         if not gpu and any(one.gpu for one in self.listed() if one.name == name):
             fix = f"pass --gpu again, or first run quorate function remove {name}"
@@ -97,7 +97,7 @@ class FunctionStore:
         return function
 
     def remove(self, name: str) -> bool:
-        """Whether it was for sale."""
+        """Stop selling a function, and return whether it was for sale."""
         path = self._folder / function_program(name).entry
         try:
             path.unlink()
@@ -108,18 +108,18 @@ class FunctionStore:
         return True
 
     def touch(self, name: str) -> None:
-        """Tell the providers to load a function again. Its prices stay, and a removed one stays removed."""
+        """Make the providers reload a function, if it is still for sale, without changing its prices."""
         with contextlib.suppress(OSError):
             os.utime(self._folder / name)
 
     def changed_ns(self) -> dict[str, int]:
-        """When each was last added. The same offer once more tells providers that a fault is mended."""
+        """Return when each function was last added. Adding one again makes the providers retry a failed load."""
         with contextlib.suppress(OSError):
             return {path.name: path.stat().st_mtime_ns for path in self._folder.iterdir()}
         return {}
 
     def listed(self) -> tuple[FunctionOffer, ...]:
-        """As they were when they were added. A damaged file sells nothing."""
+        """Return the functions as they were when added. A corrupt file is skipped."""
         found = []
         for path in sorted(self._folder.glob("*")):
             with contextlib.suppress(OSError, msgspec.MsgspecError, UnicodeDecodeError):
@@ -130,7 +130,7 @@ class FunctionStore:
 
 
 class SoldFunctions:
-    """Those of the store that load on this machine now. With `templates`, each stays loaded after its test."""
+    """The stored functions that currently load on this machine. With `templates`, each stays loaded after its test."""
 
     def __init__(self, store: FunctionStore, settings: PoolSettings, templates: Templates | None = None) -> None:
         self.offered: tuple[FunctionOffer, ...] = ()
@@ -144,7 +144,7 @@ class SoldFunctions:
         self._added_ns: dict[str, int | None] = {}
 
     async def survey(self) -> tuple[FunctionOffer, ...]:
-        """Tests all but the models of the catalogue. Those may take a minute, so only `watch` loads them."""
+        """Test the functions and return the offers. Catalogue models may take a minute, so only `watch` loads them."""
         self._surveyed = self._store.changed_ns()
         for sale in self._store.listed():
             if not find_model(sale.name):
@@ -152,7 +152,7 @@ class SoldFunctions:
         return self._renewed()
 
     async def watch(self, sell: Callable[[tuple[FunctionOffer, ...]], None]) -> None:
-        """The operator adds and removes functions while the provider runs."""
+        """Follow the operator's changes to the store, and call `sell` with the updated offers."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_models(sell))
             group.create_task(self._convert_models())
@@ -161,7 +161,7 @@ class SoldFunctions:
                 sell(await self.survey())
 
     async def _watch_models(self, sell: Callable[[tuple[FunctionOffer, ...]], None]) -> None:
-        """One after the other, so that each sees the memory that the others have left."""
+        """Load and offer the models one at a time, so that each load sees how much memory the others have left."""
         failed: TTLCache[tuple[str, int | None], bool] = TTLCache(FUNCTIONS_MAX, MODEL_RETRY_S)
         while True:
             seen = self._store.changed_ns()
@@ -176,7 +176,7 @@ class SoldFunctions:
             await self._next_survey(seen)
 
     async def _convert_models(self) -> None:
-        """Convert the models of another release. It is a task of its own, so that no other offer waits for it."""
+        """Convert the models of another release, in a separate task so that no other offer waits for this."""
         pause_s = CONVERSION_RETRY_S
         while True:
             for name in await self._list_outdated():
@@ -226,7 +226,7 @@ class SoldFunctions:
         return probed(name, self._settings, self._templates, gpu)
 
     def _renewed(self) -> tuple[FunctionOffer, ...]:
-        """New prices and the end of a sale wait for no load."""
+        """Rebuild the offers from the tested functions. Price changes and removals apply without a reload."""
         prices = {sale.name: sale.prices for sale in self._store.listed()}
         for name in self._tested.keys() - prices.keys():
             del self._tested[name]
@@ -237,7 +237,7 @@ class SoldFunctions:
 
 
 def warn_of_small_guests(offer: Offer, sold: tuple[FunctionOffer, ...]) -> None:
-    """Names each new model whose calls may ask for more memory than `offer` has, and then go to others."""
+    """Log a warning for each new model whose calls may need more memory than `offer` has, and so go elsewhere."""
     for model in (find_model(function.name) for function in sold if function not in offer.functions):
         if model and model.call_memory_bytes > offer.memory_bytes_max:
             said = "a call of %s may need %d MiB, but a program gets only %d MiB here; fix: restart with fewer slots"

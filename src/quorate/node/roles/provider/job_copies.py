@@ -1,4 +1,4 @@
-"""Keeps the encrypted copies that requesters' nodes make of their paid jobs, and returns each only to its sender."""
+"""Stores the encrypted backups that requesters' nodes make of their paid jobs, and returns each only to its sender."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ USED = "job_copy_bytes"
 NODE_BYTES_A_DAY = 128 * MIB
 ALL_BYTES_A_DAY = 512 * MIB
 ROW_BYTES = 4 * KIB
-"""Each copy counts for this much more, which limits their number."""
+"""The overhead that each copy adds towards the quotas, which limits the number of small copies."""
 
 
 class JobCopyStore:
-    """A part of every node, so that each can respond. Only a provider keeps copies."""
+    """Handles job copy requests. Every node responds to them, but only a provider stores copies."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -36,7 +36,7 @@ class JobCopyStore:
         is_kept = index.rows.load(COPY, key) is not None
         if not is_kept and self._reserve(message.sender, len(sealed) + ROW_BYTES):
             turn.save(COPY, key, sealed)
-            # Copies of the next half hour may need rows of this one.
+            # Keep it an extra hour, because copies of the next half hour may depend on its rows.
             index.plan([(COPY, key)], COPY_DAYS, index.hour() + 1)
             is_kept = True
         turn.send(message.sender, JobCopyNews(name, is_kept, b""), after_save=True)
