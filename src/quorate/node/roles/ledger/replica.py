@@ -151,9 +151,9 @@ class LedgerReplica(Role, ABC):
     def _call_again(self, key: bytes, turn: Turn) -> None:
         """Resend a roll call, which asks members to show that they are online, to those that have not responded."""
         waiting, asked = self.rolls.unanswered(self.state), self.state.roll
-        there = (self.node.peers() | {self.node.node_id}).intersection(waiting)
-        if there and asked is not None:
-            for member in sorted(there):
+        reachable = (self.node.peers() | {self.node.node_id}).intersection(waiting)
+        if reachable and asked is not None:
+            for member in sorted(reachable):
                 turn.send(member, self._prove(asked.event, asked.place), after_save=True)
         self._call_roll.set(Millis(self.node.now() + ROLL_AGAIN_MS) if self.rolls else None)
 
@@ -165,9 +165,9 @@ class LedgerReplica(Role, ABC):
 
     def _on_history_alarm(self, key: bytes, turn: Turn) -> None:
         """Start the history upkeep. On an idle ledger, the end of this turn also takes a period's last snapshot."""
-        self.node.spawn(self._tend_history())
+        self.node.spawn(self._maintain_history())
 
-    async def _tend_history(self) -> None:
+    async def _maintain_history(self) -> None:
         """Check and prune old blocks. Blocks from before this process started are checked regardless of age."""
         now_ms = self.node.ports.clock.now_ms
         with contextlib.suppress(DiskFull):  # the next alarm retries
@@ -203,9 +203,9 @@ class LedgerReplica(Role, ABC):
         return {
             **{row.kind: self._on_transaction for row in TRANSACTIONS.values()},
             **self._queries.message_handlers(),
-            AskStanding: self._asked_standing,
-            AskContract: self._asked_contract,
-            AskObligations: self._asked_obligations,
+            AskStanding: self._on_standing_query,
+            AskContract: self._on_contract_query,
+            AskObligations: self._on_obligations_query,
         }
 
     def may_download(self, peer: NodeId, digest: Digest) -> bool:
@@ -214,20 +214,20 @@ class LedgerReplica(Role, ABC):
     def _on_transaction(self, message: Message, turn: Turn) -> None:
         self._posted(read_transaction(message.evidence), message.sender, turn)
 
-    def _asked_standing(self, message: Message, turn: Turn) -> None:
+    def _on_standing_query(self, message: Message, turn: Turn) -> None:
         turn.send(message.sender, self._standing(decode(message.body, AskStanding).providers), after_save=False)
 
-    def _asked_obligations(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskObligations)
-        turn.send(message.sender, list_obligations(self.state, message.sender, ask), after_save=True)
+    def _on_obligations_query(self, message: Message, turn: Turn) -> None:
+        query = decode(message.body, AskObligations)
+        turn.send(message.sender, list_obligations(self.state, message.sender, query), after_save=True)
 
     def _next_block_ms(self) -> int:
         """Return the earliest time that the next block is expected to have."""
         return self.node.ports.clock.now_ms()
 
-    def _asked_contract(self, message: Message, turn: Turn) -> None:
-        ask = decode(message.body, AskContract)
-        head = get_contract_head(self.state, self._next_block_ms(), ask.contract, ask.accounts)
+    def _on_contract_query(self, message: Message, turn: Turn) -> None:
+        query = decode(message.body, AskContract)
+        head = get_contract_head(self.state, self._next_block_ms(), query.contract, query.accounts)
         turn.send(message.sender, head, after_save=True)  # only after the block with this head is saved
 
     def _posted(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
@@ -300,7 +300,7 @@ class LedgerReplica(Role, ABC):
         self._awaiting = {key: nodes for key, nodes in self._awaiting.items() if key in self.state.undrawn_services}
         for reply, tx in zip(produced.replies, batch, strict=True):
             self._answer(reply, tx, submitted.submitters[tx.signer + tx.id], turn)
-        self._note(produced)
+        self._track_events(produced)
 
     def refuse_unforeseen(self, tx: AuthenticatedTx, submitted: Submissions, turn: Turn) -> None:
         """Refuse a transaction that caused an unexpected error. No block records it."""
@@ -325,7 +325,7 @@ class LedgerReplica(Role, ABC):
         self.state = evict_rows(self.state, self._unsaved.pop(block.height))
         self.journal.put_away(block.size)
 
-    def _note(self, produced: Produced) -> None:
+    def _track_events(self, produced: Produced) -> None:
         known = len(self.rolls)
         replies = (*produced.drawn, *produced.replies)
         for logged in (logged for reply in replies if reply.fresh for logged in reply.events):
@@ -363,11 +363,11 @@ class LedgerReplica(Role, ABC):
         for logged in reply.events:
             assert self._checkpoint is not None
             proven = logged.proven((self._checkpoint,))
-            told = submitters | (self._concerned(logged.event) if reply.fresh else set())
-            for party in sorted(told):
+            recipients = submitters | (self._find_recipients(logged.event) if reply.fresh else set())
+            for party in sorted(recipients):
                 turn.send(party, proven, after_save=True)
 
-    def _concerned(self, event: bytes) -> set[NodeId]:
+    def _find_recipients(self, event: bytes) -> set[NodeId]:
         """Return the nodes to notify of an event. For an agreement that is the requester's node, plus all members when
         its time windows open, and the participants when it is settled. Submitters get the event in any case."""
         kind = event_type(event)

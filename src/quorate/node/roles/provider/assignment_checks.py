@@ -30,13 +30,13 @@ def refusal_of(
     """Run the checks in protocol order. Return a short reason for the first failure, or "" if all pass."""
     try:
         unfunded = (
-            _signatures(state, envelope_codec)
-            or _escrow(state, offer, validator_history, envelope_codec)
-            or _channel(state, now_ms)
+            _check_signatures(state, envelope_codec)
+            or _check_escrow(state, offer, validator_history, envelope_codec)
+            or _check_channel_terms(state, now_ms)
         )
-        return unfunded or _job(state, offer, now_ms)
-    except QuorateError as fault:
-        return f"{type(fault).__name__} {fault.field}"[:120]
+        return unfunded or _check_job(state, offer, now_ms)
+    except QuorateError as error:
+        return f"{type(error).__name__} {error.field}"[:120]
 
 
 def policy_refusal(state: LeaseState, node: Node) -> str:
@@ -49,7 +49,7 @@ def policy_refusal(state: LeaseState, node: Node) -> str:
     return "" if decision.allowed else f"its policy {decision.reason}".encode()[:120].decode(errors="ignore")
 
 
-def _signatures(state: LeaseState, envelope_codec: EnvelopeCodec) -> str:
+def _check_signatures(state: LeaseState, envelope_codec: EnvelopeCodec) -> str:
     brief, job, terms = state.context, state.job, state.terms
     envelope_codec.verify(brief.job)
     envelope_codec.verify(brief.agreement)
@@ -64,7 +64,9 @@ def _signatures(state: LeaseState, envelope_codec: EnvelopeCodec) -> str:
     return ""
 
 
-def _escrow(state: LeaseState, offer: Offer, validator_history: ValidatorHistory, envelope_codec: EnvelopeCodec) -> str:
+def _check_escrow(
+    state: LeaseState, offer: Offer, validator_history: ValidatorHistory, envelope_codec: EnvelopeCodec
+) -> str:
     brief, terms = state.context, state.terms
     envelope_codec.check_proven(brief.escrow, validator_history)
     event = None if terms.channel else decode(brief.escrow.event, EscrowOpened)
@@ -84,7 +86,7 @@ def _escrow(state: LeaseState, offer: Offer, validator_history: ValidatorHistory
     return ""
 
 
-def _channel(state: LeaseState, now_ms: Millis) -> str:
+def _check_channel_terms(state: LeaseState, now_ms: Millis) -> str:
     """Check the terms of a job that is paid through a channel. The ledger does not check these, so the payee must."""
     brief, terms, job = state.context, state.terms, state.job
     if not terms.channel:
@@ -104,7 +106,7 @@ def _channel(state: LeaseState, now_ms: Millis) -> str:
     return f"it {found.sentence}"[:120] if (found := misfit(job.core, brief.offer)) else ""
 
 
-def _job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
+def _check_job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
     job, terms = state.job, state.terms
     tier_of(job.core).public.verify(job)
     require_returnable_output(job.core)  # Any other result would have to fit into this node's memory.

@@ -40,11 +40,11 @@ def require_room(model: CatalogueModel, providers: int = 1) -> None:
     if needs[model.name] <= free_bytes:
         return
     for_whom = f" for {providers} providers" if providers > 1 else ""
-    said = f"{model.name} needs {needs[model.name] // MIB:,} MiB{for_whom}, but only {free_bytes // MIB:,} MiB are free"
+    text = f"{model.name} needs {needs[model.name] // MIB:,} MiB{for_whom}, but only {free_bytes // MIB:,} MiB are free"
     smaller = (
         f"use a smaller model: quorate function add {name}" for name, needed in needs.items() if needed <= free_bytes
     )
-    raise UnsupportedMachine(said, field="memory", fix=next(smaller, "stop other programs, or remove another function"))
+    raise UnsupportedMachine(text, field="memory", fix=next(smaller, "stop other programs, or remove another function"))
 
 
 def within_caps(config: NodeConfig, sold: Iterable[str] = ()) -> NodeConfig:

@@ -48,13 +48,15 @@ def measured_machine(folder: Path) -> MachineFigures:
 
 def require_measured(stated: MachineFigures, measured: MachineFigures) -> None:
     """Raise AboveCap for the first stated figure that is higher than the measured one."""
-    for (option, unit, word), said, most in zip(_OPTIONS, stated, measured, strict=True):
-        if said > most:
+    for (option, unit, word), value, limit_value in zip(_OPTIONS, stated, measured, strict=True):
+        if value > limit_value:
             limit, fix = (
-                f"{most // unit:,} {word}, as measured",
+                f"{limit_value // unit:,} {word}, as measured",
                 "pass a smaller value, or 0 to offer everything that was measured",
             )
-            raise AboveCap(f"{said // unit:,} {word} is more than this machine has", field=option, limit=limit, fix=fix)
+            raise AboveCap(
+                f"{value // unit:,} {word} is more than this machine has", field=option, limit=limit, fix=fix
+            )
 
 
 def offered_machine(config: NodeConfig) -> MachineFigures:

@@ -87,8 +87,8 @@ class MemberData:
                 reserve = partial(self._places.of, wanted.source)
                 await self._store.put_each(data, missing, partial(self._intact_chunk, wanted), reserve)
                 return wanted._replace(is_new=len(missing) == len(wanted.chunks))
-        except QuotaReached as fault:
-            raise DataUnavailable(fault.message) from None
+        except QuotaReached as error:
+            raise DataUnavailable(error.message) from None
         except DiskFull:
             raise DataUnavailable(f"disk full: no room for a data set of {wanted.use.size_bytes:,} bytes") from None
         except WorldError:
@@ -134,7 +134,7 @@ class MemberData:
         size = sealed_chunk_bytes(wanted.use.size_bytes, number)
         for _ in range(COPIES_MAX):
             chunk = await self._chunk(wanted, number, size)
-            if len(chunk) == size and await asyncio.to_thread(_is_listed, wanted, number, chunk):
+            if len(chunk) == size and await asyncio.to_thread(_verify_chunk, wanted, number, chunk):
                 return chunk
         raise DataUnavailable(f"chunk {number} of a data set is damaged at the node; `quorate data add` repairs it")
 
@@ -143,8 +143,8 @@ class MemberData:
         parts: list[bytes] = []
         while left := range(len(parts) * RANGE_BYTES, size, RANGE_BYTES):
             depth = 1 if wanted.cap or self._fetcher.line else self._ranges.depth(wanted.source)
-            asked = (self._range(wanted, number, at) for at in left[:depth])
-            for part in await asyncio.gather(*asked):
+            requests = (self._range(wanted, number, at) for at in left[:depth])
+            for part in await asyncio.gather(*requests):
                 if isinstance(part, DataUnavailable):
                     raise part
                 parts.append(part)
@@ -171,7 +171,7 @@ class MemberData:
         return DataUnavailable(f"chunk {number} of a data set did not come from the node")
 
 
-def _is_listed(wanted: WantedSet, number: int, chunk: bytes) -> bool:
+def _verify_chunk(wanted: WantedSet, number: int, chunk: bytes) -> bool:
     if blob_digest(chunk) != wanted.chunks[number]:
         return False
     try:

@@ -40,7 +40,7 @@ class EnclaveHost:
         self.running: set[bytes] = set()
         self._node = node
         self._waiting: dict[NodeId, dict[EnclaveChallenge, None]] = {}
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         launcher.changed = self._drain
 
     async def open(self) -> None:
@@ -48,53 +48,53 @@ class EnclaveHost:
             log.error("self-test of the enclave failed, so it is not offered: %s", failed)
 
     def challenged(self, message: Message, turn: Turn) -> None:
-        asked = decode(message.body, EnclaveChallenge)
+        challenge = decode(message.body, EnclaveChallenge)
         waiting = self._waiting.setdefault(message.sender, {})
         if len(waiting) < WAITING_MAX:
-            waiting[asked] = None
-        self._news.set()
+            waiting[challenge] = None
+        self._wakeup.set()
 
     async def serve(self) -> None:
         """Respond to the queued challenges round-robin by node, so that no node can starve another."""
         while True:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._news.wait(), UNUSED_LOOK_S if self.launcher.enclave else None)
-            self._news.clear()
+                await asyncio.wait_for(self._wakeup.wait(), UNUSED_LOOK_S if self.launcher.enclave else None)
+            self._wakeup.clear()
             while self._waiting:
                 waiting = self._waiting.pop(sender := next(iter(self._waiting)))
-                del waiting[asked := next(iter(waiting))]
+                del waiting[challenge := next(iter(waiting))]
                 if waiting:
                     self._waiting[sender] = waiting
-                await self._answer(sender, asked)
+                await self._answer(sender, challenge)
                 await asyncio.sleep(PAUSE_S)
             await self.launcher.close_if_unused()
 
-    async def _answer(self, sender: NodeId, asked: EnclaveChallenge) -> None:
+    async def _answer(self, sender: NodeId, challenge: EnclaveChallenge) -> None:
         node = self._node
         if self.launcher.offer is None:
             return
-        until_ms = min(asked.until_ms, node.ports.clock.now_ms() + node.genesis.term_ms_max)
+        until_ms = min(challenge.until_ms, node.ports.clock.now_ms() + node.genesis.term_ms_max)
         try:
-            found = await self.launcher.answer(node.node_id, replace(asked, until_ms=Millis(until_ms)))
-        except (WorldError, OSError) as fault:
+            found = await self.launcher.answer(node.node_id, replace(challenge, until_ms=Millis(until_ms)))
+        except (WorldError, OSError) as error:
             node.fault_log.write(
-                logging.WARNING, "enclave", f"the enclave produced no attestation evidence: {fault!r}", kind="evidence"
+                logging.WARNING, "enclave", f"the enclave produced no attestation evidence: {error!r}", kind="evidence"
             )
         else:
             node.put(partial(_send, sender, found))
 
     async def run(self, order: messages.RunSealed, program: Digest) -> tuple[messages.SealedRun, MemberEvidence] | str:
         """Run a job. Return the encrypted outcome and its evidence, or the reason for failure ("" if cancelled)."""
-        looking = asyncio.ensure_future(self._await_start(order.agreement))
+        polling = asyncio.ensure_future(self._await_start(order.agreement))
         try:
             done = await self.launcher.ask(order)
             if not isinstance(done, messages.SealedRun):
                 return done.reason if isinstance(done, messages.NoRun) else "its enclave gave a wrong answer"
             return done, await self.launcher.vouch(order, program, done.body, done.key)
-        except WorldError as fault:
-            return fault.message
+        except WorldError as error:
+            return error.message
         finally:
-            looking.cancel()
+            polling.cancel()
             self.running.discard(order.agreement)
 
     async def _await_start(self, agreement: Digest) -> None:

@@ -103,8 +103,8 @@ class FunctionStore:
             path.unlink()
         except FileNotFoundError:
             return False
-        except OSError as fault:
-            raise world_error(fault, path, "removing") from None
+        except OSError as error:
+            raise world_error(error, path, "removing") from None
         return True
 
     def touch(self, name: str) -> None:
@@ -149,7 +149,7 @@ class SoldFunctions:
         for sale in self._store.listed():
             if not find_model(sale.name):
                 await self._test(sale)
-        return self._renewed()
+        return self._rebuild_offers()
 
     async def watch(self, sell: Callable[[tuple[FunctionOffer, ...]], None]) -> None:
         """Follow the operator's changes to the store, and call `sell` with the updated offers."""
@@ -172,7 +172,7 @@ class SoldFunctions:
                 addition = sale.name, seen.get(sale.name)
                 if sale.name not in outdated and addition not in failed and not await self._test(sale):
                     failed[addition] = True
-                sell(self._renewed())
+                sell(self._rebuild_offers())
             await self._next_survey(seen)
 
     async def _convert_models(self) -> None:
@@ -191,11 +191,11 @@ class SoldFunctions:
     async def _convert(self, name: str) -> None:
         if name not in self.problems:
             log.warning("model %s is being converted for this release, and is offered after its self-test", name)
-        fault = await convert_in_child(name)
-        if not fault:
+        failure = await convert_in_child(name)
+        if not failure:
             self._store.touch(name)  # `_watch_models` then tests it, and offers it
         elif name in self._store.changed_ns():  # the operator may have removed it meanwhile
-            reason, fix = cause_and_fix(fault)
+            reason, fix = cause_and_fix(failure)
             cause = f"the model {name} is not offered, because it could not be converted for this release: {reason}"
             self.problems[name] = NodeProblem("model", cause, fix or "check that enough memory is free")
 
@@ -211,9 +211,9 @@ class SoldFunctions:
         try:
             loaded = await asyncio.to_thread(self._load, sale.name, sale.gpu)
             self._tested[sale.name] = _offer(sale.name, loaded, sale.prices, sale.gpu)
-        except (QuorateError, OSError) as fault:
+        except (QuorateError, OSError) as error:
             self._tested.pop(sale.name, None)
-            log.error("function %s is not offered: %s", sale.name, fault)
+            log.error("function %s is not offered: %s", sale.name, error)
         return sale.name in self._tested
 
     def _load(self, name: str, gpu: str) -> FunctionLoaded:
@@ -225,7 +225,7 @@ class SoldFunctions:
         self._added_ns[name] = added_ns
         return probed(name, self._settings, self._templates, gpu)
 
-    def _renewed(self) -> tuple[FunctionOffer, ...]:
+    def _rebuild_offers(self) -> tuple[FunctionOffer, ...]:
         """Rebuild the offers from the tested functions. Price changes and removals apply without a reload."""
         prices = {sale.name: sale.prices for sale in self._store.listed()}
         for name in self._tested.keys() - prices.keys():
@@ -240,8 +240,8 @@ def warn_of_small_guests(offer: Offer, sold: tuple[FunctionOffer, ...]) -> None:
     """Log a warning for each new model whose calls may need more memory than `offer` has, and so go elsewhere."""
     for model in (find_model(function.name) for function in sold if function not in offer.functions):
         if model and model.call_memory_bytes > offer.memory_bytes_max:
-            said = "a call of %s may need %d MiB, but a program gets only %d MiB here; fix: restart with fewer slots"
-            log.warning(said, model.name, model.call_memory_bytes // MIB, offer.memory_bytes_max // MIB)
+            text = "a call of %s may need %d MiB, but a program gets only %d MiB here; fix: restart with fewer slots"
+            log.warning(text, model.name, model.call_memory_bytes // MIB, offer.memory_bytes_max // MIB)
 
 
 def _offer(name: str, loaded: FunctionLoaded, prices: Prices, gpu: str) -> FunctionOffer:
