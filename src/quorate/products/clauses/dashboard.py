@@ -1,4 +1,4 @@
-"""The page of clauses, and the page of one case. The agent tells both; it shows a finding only once it is verified."""
+"""The dashboard pages for clauses and for one case. The agent supplies the data, and only verified results."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ async def show_case(request: PageRequest) -> Page:
 
 
 def mark_of(line: CaseLine, attempt: int) -> tuple[Tone, str]:
-    """How far a line can be relied on."""
+    """Return the colour and label that show whether a line of a case is verified."""
     if line.kind == "step" and line.verified:
         return "good", "verified" if line.attempt == attempt else f"verified in attempt {line.attempt}"
     if line.kind == "step":

@@ -1,1 +1,1 @@
-"""The node's side of notes and tickets: their handlers, and the access of their holders."""
+"""The node's side of notes and tickets: their request handlers, and the admission of their holders."""

@@ -1,4 +1,4 @@
-"""Lets in the fresh identities that a ticket or a note pays. The owner of the node sets the terms."""
+"""Admits the one-time identities (*holders*) that tickets and notes fund, on terms that the node's owner sets."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 
 HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
-"""Each holder opens an account, and one credit can go round without end. The rest is left to the other nodes."""
+"""Half of the network's account registrations. Holders could otherwise use them all by recycling one credit."""
 _TERMS = ("ticket_terms", b"own")
 
 
 class Hourly:
-    """Lets `most` different names pass in any hour. A restart forgets them."""
+    """A rate limiter that admits `most` distinct names in any hour. A restart resets it."""
 
     def __init__(self, most: int, what: str) -> None:
         self._most, self._what = most, what
@@ -59,14 +59,14 @@ class HolderGate:
         return terms
 
     async def let_in(self, registration: MoneyOrder) -> None:
-        """Call it before the money comes, so that no interruption leaves a holder paid and locked out."""
+        """Register and admit a holder. Call this before funding it, so that a crash cannot lock out a funded holder."""
         account = NodeId(registration.transaction.signer)
-        if not self.has(account):  # anybody can repeat a redemption that the ledger shows
+        if not self.has(account):  # anyone can replay a redemption from the ledger, so count it only once
             self._lately.take(account, self._node.now())
         try:
             await self._ledger_client.register(registration)
         except errors.QuorateError:
-            if not self.has(account):  # nothing was spent, so one note could take all places, again and again
+            if not self.has(account):  # nothing was spent, so one note could otherwise exhaust the limit
                 self._lately.give_back(account)
             raise
         self._tenant_usage.forget_holders()

@@ -1,6 +1,5 @@
-"""The handler for notes, which every node has. It shows their trees, and brings notes and spends to the ledger
-(docs/adr/privacy.md). It saves nothing, so every question may be repeated.
-"""
+"""Serves the trees of notes, and submits notes and spends to the ledger (docs/adr/privacy.md). Every node has this
+handler. It saves nothing, so every request may be retried."""
 
 from __future__ import annotations
 
@@ -54,7 +53,7 @@ _RETRY = "try again; no note is lost"
 
 
 class NoteHandler:
-    """Only a requester's node has `holders`."""
+    """Handles requests about notes. `holders` is None except at a requester's node."""
 
     def __init__(self, node: Node, ledger: LedgerClient, holders: HolderGate | None) -> None:
         self._node = node
@@ -79,7 +78,7 @@ class NoteHandler:
             return
         if not isinstance(tx.value, AddNote):
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="add_note or shield_payouts")
-        # The validators stop hearing a node that brings them many bytes in vain.
+        # Check the job first, because validators throttle a node that sends them many refused bytes.
         job, holders = tx.value.job, self._holders
         if job and not (holders and holders.signer_of(body_digest("job", job)) == tx.signer):
             said, fix = "this node knows no such job of yours", "add the note at the node that ran the job"
@@ -87,7 +86,7 @@ class NoteHandler:
         await self._post(order, tx.value.kind.amount_micro + NOTE_FEE_MICRO)
 
     async def _set_payouts(self, order: MoneyOrder) -> None:
-        """Post a `shield_payouts`, unless the ledger may run a release that cannot read it."""
+        """Post a `shield_payouts` transaction, unless the ledger may run a release that cannot read it."""
         if self._node.members.protocol < ShieldPayouts.first_protocol:
             said = (
                 f"payouts into notes require protocol {ShieldPayouts.first_protocol}, but the network uses an older one"
@@ -103,7 +102,7 @@ class NoteHandler:
             raise _refusal(answer.status, answer.detail)
 
     async def spend(self, asked: NoteSpending, caller: Caller) -> RecordProof:
-        """The proof of the ledger's event. For a note that was spent before, it is the event of that spend."""
+        """Spend a note, and return the proof of the ledger's event. If it was already spent, prove that spend."""
         node = self._node
         name = value_digest(asked.spend)
         bits = self._terms.puzzle_bits
@@ -115,7 +114,7 @@ class NoteHandler:
                 limit=f"{bits} bits",
                 fix=fix,
             )
-        # One note has many true spends. Side by side, each would be let in and signed, and only one would pay.
+        # A note has many valid spends. If they ran concurrently, each would be admitted, but only one would pay.
         async with self._spending.setdefault(asked.spend.nullifier, asyncio.Lock()):
             return await self._spend_alone(asked, caller)
 
@@ -131,8 +130,8 @@ class NoteHandler:
         return proof
 
     async def _require_true(self, spend: SpendNote, news: NoteNews) -> None:
-        """The ledger would count a false proof against this node. One check at a time leaves the other cores free.
-        Verdicts are remembered, so that each check costs a new solution of the puzzle. A true spend can fail too."""
+        """Verify a spend's proof, since the ledger would penalize this node for an invalid one. Checks run one at a
+        time to leave cores free. Both verdicts are cached, so that every check costs a new puzzle solution."""
         if spend.network != self._node.network or news.root != spend.root:
             raise _refusal(Status.NOTE_ROOT_UNKNOWN)
         name, genesis = value_digest(spend), self._node.genesis
@@ -166,7 +165,8 @@ class NoteHandler:
         return self._holders.terms if self._holders else TicketTerms()
 
     def _lets_in(self, caller: Caller) -> bool:
-        """Anybody with credits can have a note, so an API that strangers reach stays shut unless its owner opens it."""
+        """Return whether to admit a note's holder. Anyone can have a note, so remote callers need the owner's
+        opt-in."""
         return self._holders is not None and (caller is OWNER or self._terms.takes_notes)
 
     # The ledger
@@ -182,7 +182,8 @@ class NoteHandler:
         return news
 
     async def _proven(self, question: AskNotes, *, is_there: bool = False) -> tuple[NoteNews, RecordProof | None]:
-        """Proofs travel in messages of their own, which may be late or lost. Validators may be behind."""
+        """Query the ledger, and retry until the event's proof has arrived in its own message, which may be late or
+        lost. With `is_there`, also retry while a lagging validator does not know the event."""
         for _ in range(PROOF_TRIES):
             news = await self._news(question)
             if news.event in self._proofs or not (news.event or is_there):
@@ -192,14 +193,14 @@ class NoteHandler:
 
     def _proved(self, message: Message, turn: Turn) -> None:
         node = self._node
-        # Most events are of jobs. Their proofs need no second check here.
+        # Most events are about jobs, and their proofs need not be verified again here.
         proven = node.transactions.proven(message) if any(name.encode() in message.body for name in _EVENTS) else None
         if proven and type_tag_in(proven.event) in _EVENTS:
             handovers = tuple(node.validator_history.handovers[: last_era([proven])])
             self._proofs[proven.event] = RecordProof(proven, handovers, node.stamps.of(proven.checkpoints))
 
     async def _post(self, order: MoneyOrder, price_micro: int = 0) -> None:
-        """Another node may have been faster with the same spend. Its event says who has got the note."""
+        """Post a transaction. An already spent note is no error here, since the earlier event shows its receiver."""
         answer = await self._ledger_client.post(order)
         if answer is None:
             raise ledger_silent(_RETRY)

@@ -1,7 +1,7 @@
-"""The handler for tickets, which every requester's node has. It signs tickets blindly for those who have paid, and lets
-in the fresh identities that bring one (docs/adr/privacy.md).
+"""Signs paid tickets blindly, and admits the one-time identities that redeem them (docs/adr/privacy.md).
 
-The ledger has the keys and the purchases, so every question may be repeated, also after a restart.
+Every requester's node has this handler. Its state is on the ledger, so any request may be retried, even after a
+restart.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ from quorate.products.anonymity.node.holder_access import HOLDERS_AN_HOUR, Holde
 
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 LAG_MS = 60_000
-"""For so long, the node believes only validators that have applied its last transaction."""
+"""For this long after a transaction, the node accepts responses only from validators that have applied it."""
 RENEWALS_AN_HOUR = HOLDERS_AN_HOUR // 2
-"""Purchases of holders, whom the owner cannot remove. With more, they could take every place until the tickets of
-others expire, and would get a share of those."""
+"""The limit on purchases by anonymous holders, whom the owner cannot remove. Without it they could use up the
+redemption limit until other people's tickets expire, and then receive a share of their value."""
 RETURNS_AN_HOUR = HOLDERS_AN_HOUR // 4
-"""Tickets of other nodes. Each opens an account before the ledger has checked it."""
+"""The limit on refunds of other nodes' tickets. Each opens an account before the ledger has verified it."""
 _RETRY = "try again; no ticket is lost"
 
 
@@ -80,7 +80,7 @@ class Issuer:
     # Keys
 
     async def sales(self) -> TicketSales:
-        """Proofs travel in messages of their own, which may be late or lost."""
+        """Return the sales with their proofs. Retry, because proofs come in separate messages that may be lost."""
         for _ in range(PROOF_TRIES):
             news = await self._news()
             known = [self._proofs.get(one.key) for one in news]
@@ -113,7 +113,7 @@ class Issuer:
             self._proofs[sales.key] = sales.sold, proven, self._node.stamps.of(proven.checkpoints)
 
     async def open_sale(self, amount_micro: int) -> TicketSales:
-        """Puts the key for this epoch and amount on the ledger, unless it is there."""
+        """Register the key for this epoch and amount on the ledger, unless it is already there."""
         self._require_selling()
         if amount_micro not in AMOUNTS_MICRO:
             limit = " or ".join(f"{amount} ({in_credits(amount)})" for amount in AMOUNTS_MICRO)
@@ -147,13 +147,13 @@ class Issuer:
     # Tickets
 
     async def sell(self, order: MoneyOrder) -> SignTicket:
-        """Signs only after the ledger holds the money, and answers only after the ledger has the signature."""
+        """Sell a ticket. Sign only after the ledger holds the money, and respond only after it has the signature."""
         node, tx = self._node, read_transaction(order.transaction)
         if not isinstance(tx.value, BuyTicket):
             raise errors.InvalidField(
                 f"a {tx.signed.noun} transaction cannot buy a ticket", field="transaction", limit=type_tag(BuyTicket)
             )
-        # An older order can only finish a purchase. The ledger's clock decides that, and it may be behind.
+        # An expired order can only finish an earlier purchase. Allow for a ledger clock that is behind.
         if tx.value.expires_ms + CLOCK_SKEW_MS_MAX > node.ports.clock.now_ms():
             self._require_selling()
             if self.holders.has(tx.signer):

@@ -1,4 +1,4 @@
-"""Searches the log of an agent, traces its cases, and checks all of it. Long work pauses, so that cases go on."""
+"""Searches and verifies an agent's log, and traces its cases. Long operations yield, so that cases keep running."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ class Auditor(AuditHandler):
 
     @asynccontextmanager
     async def index(self) -> AsyncIterator[LogIndex]:
-        """The index, with every entry that is saved. It grows only when somebody needs it."""
+        """Lock the search index, bring it up to date, and yield it. It is updated only on demand."""
         async with self._using:
             try:
                 self._index = self._index or LogIndex(self._tools.folder / "index.db", self._log)
                 await self._catch_up(self._index)
                 yield self._index
             except (sqlite3.Error, OSError) as fault:
-                self._index = None  # opening it again finds the damage, and begins anew
+                self._index = None  # reopening detects any damage and rebuilds the index
                 raise WorldError(
                     f"the audit log's search index cannot be updated: {fault}",
                     field="index",
@@ -51,12 +51,12 @@ class Auditor(AuditHandler):
                 ) from None
 
     async def case_entries(self, beginning: str) -> list[tuple[int, Entry]]:
-        """The entries of the case whose id begins like this, with their places. Raises UnknownCase."""
+        """Return the entries, with their log indexes, of the case with this id prefix. Raise UnknownCase."""
         async with self.index() as index:
             return entries_at(self._log, index.search({"case": _one_case(index, beginning)}))
 
     async def file(self, name: FileName) -> bytes:
-        """A public or private file. Raises Gone, which says when it was deleted."""
+        """Return a public or private file. If it is missing, raise Gone with the date of its deletion."""
         if (content := self._tools.files.get(name)) is not None:
             return content
         async with self.index() as index:
@@ -150,17 +150,17 @@ class Auditor(AuditHandler):
 
 
 class _Lost(Gone):
-    """A file is missing, and no entry says that it was deleted."""
+    """A file is missing, and no entry records its deletion."""
 
 
 def files_of(text_store: TextStore, digest: FileName) -> set[FileName]:
-    """The programs and inputs that came with a clause. Other texts have none."""
+    """Return the programs and inputs that were published with a clause. Other kinds of text have none."""
     text = text_store.by_digest[digest]
     return {*text_store.clause(digest).files.values(), *text.sealed.values()} if text.facts.kind == "clause" else set()
 
 
 def gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:
-    """The error for a missing file. `deletions` are the entries that have deleted it, with their places."""
+    """Return the error for a missing file. `deletions` are the entries that deleted it, with their log indexes."""
     if not deletions:
         said = f"{name} is lost, and no entry says that it was deleted"
         return _Lost(said, field="file", fix="restore the file from a backup")

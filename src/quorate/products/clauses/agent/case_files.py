@@ -1,4 +1,4 @@
-"""Reads what a case has kept beside the log: its event, its programs, its inputs and its outputs."""
+"""Reads the files that a case stores outside the log: its event, programs, inputs and outputs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from quorate.products.clauses.rules.step_files import KeptOutput
 
 
 class CaseFiles:
-    """Everything raises Gone if a file was deleted."""
+    """The files of one case. Every method raises Gone if a file was deleted."""
 
     def __init__(self, tools: AgentContext, clause: Clause, case: CaseState) -> None:
         self._files = tools.files
@@ -31,12 +31,12 @@ class CaseFiles:
 
     @cached_property
     def event(self) -> Event:
-        """Its signatures were checked when it came."""
+        """The event that started the case. Its signatures were verified when it arrived."""
         return kept_event(self._clause, self.file(self._case.start.event))
 
     @cached_property
     def seen(self) -> dict[str, Any]:
-        """The outputs of the verified steps, as conditions see them."""
+        """The outputs of the verified steps, in the form that conditions evaluate."""
         steps = map(self._clause.step, self._case.outputs)
         return {step.name: step_output(step, self.kept(step.name).output.stdout) for step in steps}
 
@@ -45,7 +45,7 @@ class CaseFiles:
         return KeptOutput.of(self.file(output.file), private=output.private)
 
     def input(self, given: Input) -> tuple[StepInput, bytes]:
-        """What the log says of an input, and what the program reads."""
+        """Return an input's log record, and the content that the program reads."""
         if given.step:
             output = self._case.outputs[given.step]
             name, is_salted, content = output.file, output.private, self.kept(given.step).output.stdout

@@ -1,4 +1,4 @@
-"""The report of a case in lines for people, from its entries and files."""
+"""Builds the human-readable report of a case from its log entries and files."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def case_view(case: CaseState, short: str) -> CaseView:
 
 
 class CaseStory:
-    """Lines that are final never change, and come before the others."""
+    """Builds the lines of a case's report. Final lines never change, and come before the others."""
 
     def __init__(self, clause: Clause, case: CaseState, files: CaseFiles) -> None:
         self._clause, self._case, self._files = clause, case, files
@@ -92,7 +92,7 @@ class CaseStory:
         return "signed by " + ", ".join(self._called(did) for did in signed if did in self._clause.on.senders)
 
     def _judged(self, entry: kinds.StepJudged) -> CaseLine | None:
-        """A decision gets a line if it says something new."""
+        """Return the line for a policy decision, or None if it adds nothing to the report."""
         if not entry.allowed:
             return CaseLine("policy", "policy", f"denies step {entry.step}", f'"{entry.rule}"', entry.attempt)
         decision = (entry.attempt, entry.providers, entry.left_out)

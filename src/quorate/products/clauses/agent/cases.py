@@ -1,4 +1,4 @@
-"""Keeps the machines of all cases: saves each change with its entries, and lets waiting cases in by their rank."""
+"""Runs the state machines of all cases: saves each change with its log entries, and opens waiting cases by rank."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ _DECODER = msgspec.msgpack.Decoder(CaseState)
 
 
 class Cases:
-    """`live` has the cases that have not ended. Each of the `watchers` gets every changed case with its new entries,
-    before they are saved: what it adds to the journal is in the same transaction. A case that is owed money takes no
-    place of an open one."""
+    """The cases of an agent. `live` has those that have not ended; one that only owes a payment does not count against
+    `open_max`. Each of the `watchers` is called with every changed case and its new entries before the save, so
+    anything that it adds to the journal is in the same transaction."""
 
     def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
@@ -47,7 +47,7 @@ class Cases:
         return None if row is None else _DECODER.decode(row)
 
     def named(self, beginning: str) -> CaseState:
-        """Raises UnknownCase, or InvalidField if several ids begin so."""
+        """Return the case with this id prefix. Raise UnknownCase, or InvalidField if the prefix is ambiguous."""
         if case := self.get(beginning):
             return case
         rows = self._tools.store.scan(CASES, after=beginning.encode(), limit=2)
@@ -63,7 +63,7 @@ class Cases:
         return self.named(found[0])
 
     def short_id(self, case_id: str) -> str:
-        """The shortest beginning that names only this saved case, and at least four digits."""
+        """Return the shortest prefix, of at least four digits, that identifies this saved case."""
         for digits in range(4, len(case_id)):
             beginning = case_id[:digits].encode()
             rows = self._tools.store.scan(CASES, after=beginning, limit=2)
@@ -72,7 +72,7 @@ class Cases:
         return case_id
 
     def newest(self) -> Iterator[CaseState]:
-        """All saved cases, the newest first."""
+        """Yield all saved cases, newest first."""
         return (self.named(case_id.decode()) for _, case_id in self._tools.store.scan(NEWEST))
 
     def entries(self, case: CaseState) -> list[Entry]:
@@ -88,14 +88,14 @@ class Cases:
             raise QueueFull(said, field="queue", limit=limit, fix=fix).after(COME_BACK_S)
 
     def add(self, case: CaseState) -> None:
-        """Takes a new case. Await `journal.saved` before you tell anybody."""
+        """Add a new case. Await `journal.saved` before reporting it."""
         self._keep(case, [case.start])
         place = self.live[case.id].entries[0]
         self._tools.journal.add(rows=[Row(NEWEST, (2**63 - place).to_bytes(8), case.id.encode())])
         self._let_in()
 
     def apply(self, case_id: str, event: CaseEvent) -> CaseState:
-        """Steps the machine. Await `journal.saved` before you tell anybody, or act on the new state."""
+        """Apply an event to a case. Await `journal.saved` before reporting or acting on the new state."""
         self._step(self.named(case_id), event)
         self._let_in()
         return self.named(case_id)
@@ -108,7 +108,7 @@ class Cases:
         self._let_in()
 
     async def changed(self, case_id: str, changes: int, wait_s: float) -> None:
-        """Returns when the case has more changes than these or has ended, or after the time."""
+        """Wait until the case has had more than `changes` changes or has ended, or until the timeout."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(wait_s):
                 while case_id in self.live and self.live[case_id].changes <= changes:

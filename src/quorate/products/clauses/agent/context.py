@@ -19,7 +19,7 @@ from quorate.products.clauses.rules.log_entries import Entry, entry_bytes, entry
 from quorate.texts.signed import Resolver
 
 LEAP_MS = 300_000
-"""Clocks that differ by more do not just drift."""
+"""A larger difference between clocks is a jump, not drift."""
 
 log = logging.getLogger("quorate.agent")
 
@@ -28,8 +28,8 @@ FULL_DISK_AGAIN_S = 2.0
 
 
 class AgentContext:
-    """`folder` is the agent's own. `client` has the keys of `owner`, and is the only way to jobs and ledger. Write to
-    `store` through `journal` only."""
+    """The shared resources of an agent. `folder` is its directory. `client` has the keys of `owner`, and is the only
+    access to jobs and the ledger. Write to `store` only through `journal`."""
 
     def __init__(
         self, folder: Path, client: Client, store: Store, clock: Clock, opened: Callable[[Path], Folder]
@@ -54,14 +54,15 @@ class AgentContext:
         return self.trust_folder.trust().resolver(self.now_ms())(did)
 
     def now_ms(self) -> int:
-        """Only `undo_leap` takes it back, and no restart. After the clock is set back, it stands still for that long.
-        So nothing that has expired counts again."""
+        """Return the agent's time, which never decreases, even across restarts, except through `undo_leap`. If the
+        clock is set back, the time pauses until the clock catches up, so nothing that has expired becomes valid
+        again."""
         self._latest_ms = max(self._latest_ms, self.clock.now_ms())
         return self._latest_ms
 
     def undo_leap(self, anchor_of: Callable[[int], Anchored | None]) -> bool:
-        """Takes the time back if the clock was wrong when it ran ahead, and says so. Two things prove that: the ledger
-        has anchored an entry long before its date, or less time has passed in this process than the clock has shown."""
+        """Set the time back after a false forward jump of the clock, and return whether it did so. A jump is false if
+        the ledger anchored an entry long before its date, or if the monotonic clock has advanced much less."""
         now_ms, passed_ms = self.clock.now_ms(), self.clock.monotonic_ms()
         if self._latest_ms - now_ms <= LEAP_MS:
             return False
@@ -79,10 +80,9 @@ class AgentContext:
 
 
 class AgentJournal:
-    """Saves entries in one transaction with the rows that they tell of. The log takes the entries from here, in
-    order.
+    """Saves log entries in one transaction with the rows that they describe. The audit log copies them from here.
 
-    The place of an entry here is its index in the log. `size` counts the entries that are on the disk.
+    An entry's `place` is its index in the log. `size` is the number of entries on disk.
     """
 
     def __init__(self, store: Store) -> None:
@@ -95,8 +95,8 @@ class AgentJournal:
         self._saved = asyncio.Event()
 
     def add(self, entries: Sequence[Entry] = (), rows: Iterable[Row] = ()) -> range:
-        """Returns the indexes of the entries. All that is added between two awaits is saved together, or not at all.
-        Await `saved` before you tell anybody of it."""
+        """Queue entries and rows, and return the entries' indexes. Everything that is added between two awaits is saved
+        atomically. Await `saved` before reporting it."""
         places = range(self._next, self._next + len(entries))
         made = [Row(ENTRIES, _key(place), entry_bytes(entry)) for place, entry in zip(places, entries, strict=True)]
         self._rows.update({(row.kind, row.key): row for row in (*made, *rows)})
@@ -105,7 +105,7 @@ class AgentJournal:
         return places
 
     async def saved(self) -> None:
-        """Returns when all that was added until now would survive a power cut."""
+        """Wait until everything that was added so far is durably saved."""
         turn = self._turns_begun + bool(self._rows)
         while self._turns_saved < turn:
             await self._saved.wait()
@@ -116,12 +116,12 @@ class AgentJournal:
         return places
 
     async def grown(self, size: int) -> None:
-        """Returns when more than `size` entries are on the disk."""
+        """Wait until more than `size` entries are on disk."""
         while self.size <= size:
             await self._saved.wait()
 
     def read(self, start: int, limit: int) -> list[bytes]:
-        """The saved entries from index `start` on."""
+        """Return up to `limit` saved entries, starting at index `start`."""
         found = self._store.scan(ENTRIES, after=_key(start - 1) if start else b"", limit=limit)
         return [entry for _, entry in found]
 
@@ -131,12 +131,12 @@ class AgentJournal:
         return found
 
     def load(self, kind: str, key: bytes) -> bytes | None:
-        """The newest value of a row, also if it is not saved yet."""
+        """Return the newest value of a row, even if it is not saved yet."""
         row = self._rows.get((kind, key)) or self._saving.get((kind, key))
         return row.value if row else self._store.load(kind, key)
 
     async def keep_saving(self) -> None:
-        """One save at a time: a later entry must never reach the disk without the earlier ones."""
+        """Save queued changes forever, one batch at a time, so that no entry reaches the disk before earlier ones."""
         while True:
             await self._has_work.wait()
             self._has_work.clear()

@@ -1,4 +1,4 @@
-"""Starts and stops the agents of a machine. Each has a folder in `agents/` under QUORATE_HOME."""
+"""Starts the agents of a machine. Each has a directory in `agents/` under QUORATE_HOME."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ START_S = 60.0
 
 
 class AgentConfig(msgspec.Struct, frozen=True):
-    """`user` is the folder of the owner's keys under QUORATE_HOME."""
+    """An agent's settings. `user` is the directory of its owner's keys under QUORATE_HOME."""
 
     user: str
 
 
 def start_agent(home: Path, name: str = MAIN_AGENT, user: str = "") -> bool:
-    """Returns when the agent answers, and says whether it ran already. An agent keeps the keys of its first start:
-    those of `user`, or else those that QUORATE_AS names."""
+    """Start an agent, wait until it responds, and return whether it was already running. An agent keeps the keys from
+    its first start: those of `user`, or else those that QUORATE_AS selects."""
     folder = agent_folder(home, name)
     check_socket_path(folder / AGENT_SOCKET)
     if not has_listener(str(home)):

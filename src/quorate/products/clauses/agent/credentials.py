@@ -1,4 +1,4 @@
-"""Answers the endpoints for credentials, with the keys of the agent's owner."""
+"""Serves the credential endpoints, using the keys of the agent's owner."""
 
 from __future__ import annotations
 
@@ -21,8 +21,7 @@ from quorate.products.clauses.api.credentials import CredentialAnswers
 
 
 class CredentialHandler(CredentialAnswers):
-    """Each answer has a thread and a credential store of its own, because it may wait for the disk or for the issuer's
-    lock."""
+    """Runs each request in a thread with its own store, because it may wait for the disk or the issuer's lock."""
 
     def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
@@ -50,5 +49,5 @@ class CredentialHandler(CredentialAnswers):
         return CredentialFile(await to_thread(self._credential_store().add, content))
 
     async def check(self, ask: CredentialCheck) -> CredentialView:
-        read_credential(ask.presentation)  # an id would show this caller the claims of a held credential
+        read_credential(ask.presentation)  # reject an id, which would reveal a stored credential's claims
         return await to_thread(self._credential_store().check, ask.presentation, ask.issuers, ask.at_ms or None)

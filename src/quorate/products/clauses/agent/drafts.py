@@ -1,4 +1,4 @@
-"""Makes the job of a step. The same case always gives the same draft, so its client key finds the same job."""
+"""Builds the job of a step. A case always yields the same draft, so its idempotency key finds the same job."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from quorate.scripts.languages.python.script import Script, packed_script
 from quorate.texts.cel import Fault
 
 NOWHERE = Path("/dev/null")
-"""The folder of a step's script. No module lies beside it, because nobody has signed one."""
+"""The directory of a step's script. It is a placeholder, so that no unsigned module next to the script is used."""
 CALL_INSTEAD = "deploy the contract, and make the step a `call`"
 MAY_DIFFER = frozenset({"cause", "demands", "call"})
-"""Two agents may have seen other policies, offers or states of a contract. The first job under a key counts."""
+"""Fields that may differ between agents, which may see other policies, offers or states. The first job wins."""
 
 
 def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels: bytes = b"") -> Builder:
-    """For a script, a module or a function. `wheels` is the signed list of a native step. Raises a UserError."""
+    """Build a script, module or function step. `wheels` is a native step's signed list. May raise a UserError."""
     files, builder = {name: content for name, content in inputs.items() if name != STDIN}, Builder()
     if step.wheels:
         builder.program(*native_program(read_wheel_list(wheels, step.wheels)))
@@ -56,7 +56,7 @@ def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels:
 
 
 def step_arguments(step: Step, event: Event, outputs: Outputs) -> list[int | bytes]:
-    """Of a call, or of a proved step. Raises WrongArguments."""
+    """Return the arguments of a contract call or a proved step. Raise WrongArguments."""
     values = arguments_of(step, event, outputs)
     if isinstance(values, Fault):
         raise WrongArguments(values.reason, field="arguments")
@@ -64,13 +64,13 @@ def step_arguments(step: Step, event: Event, outputs: Outputs) -> list[int | byt
 
 
 def proved_builder(step: Step, program: bytes, arguments: Sequence[int | bytes]) -> Builder:
-    """The job names its clause, and the proof names the job. So it holds under no other clause. Raises a UserError."""
+    """Build a proved step, or raise a UserError. The proof binds the job, and through it the clause."""
     builder = Builder().bytecode(program, step.function, arguments, public=True)
     return builder.everyday(AskedLimits(fuel=step.fuel)).proof("stark")
 
 
 def require_provable_step(step: Step, program: bytes) -> None:
-    """Tries the step with arguments of the kinds that its function takes. Raises a UserError."""
+    """Raise a UserError unless the step can be built with placeholder arguments of the right types."""
     parameters = function_named(contract_of(program).functions, step.function).parameters
     if len(parameters) != len(step.values):
         limit = ", ".join(each.name for each in parameters) or "none"
@@ -104,7 +104,7 @@ def step_draft(builder: Builder, clause: Clause, step: Step) -> Draft:
 
 
 def require_runnable(clause: Clause, files: Mapping[str, bytes]) -> None:
-    """Refuses a program when it is published, and not at the first flood."""
+    """Raise a UserError if a step cannot be built, so that a bad program fails at publication, not at an event."""
     for step in clause.all_steps:
         if step.kind in ("script", "module", "function"):
             inputs = {each.name: b"" for each in step.inputs}

@@ -1,7 +1,7 @@
-"""The files of tickets. `products/anonymity/client/one_time_identities.py` has those that they share with notes.
+"""The files in a ticket's directory, client/tickets/<name>/, besides those in `../one_time_identities.py`.
 
-client/tickets/<name>/order.key     a purchase; on disk before it is sent, and deleted once the ticket is signed
-                      ticket.key    the signed ticket, with the seed of the only identity that can redeem it
+order.key     the purchase, which is saved before it is sent and deleted once the ticket is signed
+ticket.key    the signed ticket, with the seed of the only identity that can redeem it
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ TicketState = Literal["unsigned", "ready", "redeemed", "used", "expired", "close
 
 
 class Ticket(msgspec.Struct, frozen=True):
-    """`signature` is empty until the issuer has answered."""
+    """A stored ticket. `signature` is empty until the issuer has signed it."""
 
     key: TicketKey
     suite: Suite
@@ -48,7 +48,7 @@ class Ticket(msgspec.Struct, frozen=True):
 
 
 class TicketOrder(msgspec.Struct, frozen=True):
-    """`payer` names the used ticket whose change pays. It is empty if the user's own account does."""
+    """A pending purchase. `payer` is the used ticket whose change pays for it, or "" for the user's account."""
 
     ticket: Ticket
     purchase: BuyTicket
@@ -80,7 +80,7 @@ class TicketFolder(HolderFolder):
 
     def save_ticket(self, ticket: Ticket) -> None:
         self._write_once("ticket.key", msgspec.msgpack.encode(ticket))
-        self.drop_order()  # it could prove whose ticket this is
+        self.drop_order()  # the order could prove whose ticket this is
 
     def drop_order(self) -> None:
         (self._path / "order.key").unlink(missing_ok=True)
@@ -107,7 +107,7 @@ class Wallet:
         return TicketFolder(self._user / FOLDER / name)
 
     def all(self) -> list[TicketFolder]:
-        """The oldest first."""
+        """Return the directories of all tickets, oldest first."""
         found = map(TicketFolder, sorted((self._user / FOLDER).glob("*")))
         whole = (one for one in found if one.has("ticket.key") or one.has("order.key"))
         return sorted(whole, key=lambda one: one.ticket.bought_ms)
