@@ -26,7 +26,7 @@ NO_AGENT = Headline(
     "Start it with quorate agent up, or publish a clause with quorate clause publish.",
 )
 NOT_YOURS = Headline("plain", "Clauses belong to the owner of this node", "Your role may not read them.")
-_STANDINGS = {
+_STATE_PHRASES = {
     "waiting": "is waiting to start",
     "open": "is under way",
     "owed": "owes a payment",
@@ -42,8 +42,8 @@ async def listing(request: PageRequest) -> Page:
     clauses, chosen = request.client.clauses, request.text("clause")
     try:
         agent = await if_allowed(clauses.agent())
-    except NoNetwork as lack:
-        if lack.field != "agent":
+    except NoNetwork as error:
+        if error.field != "agent":
             raise
         return Page("clauses", NO_AGENT, {"texts": None, "text": None})
     if agent is None:
@@ -51,7 +51,7 @@ async def listing(request: PageRequest) -> Page:
     text = await clauses.text(chosen) if chosen else None
     texts, found = await clauses.texts(), await clauses.cases(chosen, limit=ROWS)
     standing = sum((one.kind, one.state) == ("clause", "stands") for one in texts)
-    care = [_owed(one) for one in found.cases if one.state == "owed"][:CARE_MAX]
+    care = [_build_debt_warning(one) for one in found.cases if one.state == "owed"][:CARE_MAX]
     facts = {"texts": texts, "text": text, "found": found, "tones": TONES}
     return Page("clauses", _overview(agent, standing), facts, care)
 
@@ -60,23 +60,23 @@ def _overview(agent: AgentView, standing: int) -> Headline:
     more = f"{plural(agent.cases_open, 'case')} open, {agent.cases_waiting:,} waiting."
     if owed := agent.cases_owed:
         return Headline("warn", f"{plural(owed, 'case')} {'owes' if owed == 1 else 'owe'} a payment", more)
-    said = (
+    message = (
         f"{plural(standing, 'clause')} {'is' if standing == 1 else 'are'} in force"
         if standing
         else "No clause is in force"
     )
-    return Headline("busy" if agent.cases_open else "good" if standing else "plain", said, more)
+    return Headline("busy" if agent.cases_open else "good" if standing else "plain", message, more)
 
 
-def _owed(view: CaseView) -> Care:
-    said = f"{view.clause} owes a payment for {view.event_id}. {sentence(view.reason)}"
-    return Care("warn", f"case {view.short}", said, f"/clauses/cases/{view.case}")
+def _build_debt_warning(view: CaseView) -> Care:
+    message = f"{view.clause} owes a payment for {view.event_id}. {sentence(view.reason)}"
+    return Care("warn", f"case {view.short}", message, f"/clauses/cases/{view.case}")
 
 
 async def show_case(request: PageRequest) -> Page:
     view = await request.client.clauses.case(request.text("case"))
     entries = await request.client.audit.search(case=view.case, limit=ENTRIES_MAX)
-    standing = f"has paid {money(view.paid_micro)}" if view.state == "paid" else _STANDINGS[view.state]
+    standing = f"has paid {money(view.paid_micro)}" if view.state == "paid" else _STATE_PHRASES[view.state]
     more = f"Event {view.event_id} from {view.source}, under {view.clause}. {sentence(view.reason)}"
     rows = [(line, *mark_of(line, view.attempt)) for line in view.lines]
     headline = Headline(TONES[view.state], f"Case {view.short} {standing}", more)

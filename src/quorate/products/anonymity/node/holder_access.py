@@ -26,14 +26,14 @@ class Hourly:
         self._passed_ms: dict[bytes, int] = {}
 
     def take(self, name: bytes, now_ms: int) -> None:
-        self._passed_ms = lately = {one: at_ms for one, at_ms in self._passed_ms.items() if now_ms - at_ms < HOUR_MS}
-        if name not in lately and len(lately) >= self._most:
-            wait_s = (min(lately.values()) + HOUR_MS - now_ms) // 1000 + 1
+        self._passed_ms = recent = {one: at_ms for one, at_ms in self._passed_ms.items() if now_ms - at_ms < HOUR_MS}
+        if name not in recent and len(recent) >= self._most:
+            wait_s = (min(recent.values()) + HOUR_MS - now_ms) // 1000 + 1
             limit, fix = f"{self._most} an hour at this node", f"try again in {wait_s} s; nothing is lost"
             raise errors.QuotaReached(
                 f"this node has received too many {self._what} in the last hour", field="ticket", limit=limit, fix=fix
             ).after(wait_s)
-        lately.setdefault(name, now_ms)
+        recent.setdefault(name, now_ms)
 
     def give_back(self, name: bytes) -> None:
         self._passed_ms.pop(name, None)
@@ -45,7 +45,7 @@ class HolderGate:
         self._ledger_client = ledger
         self._registry = registry
         self._tenant_usage = tenant_usage
-        self._lately = Hourly(HOLDERS_AN_HOUR, "redemptions")
+        self._rate_limit = Hourly(HOLDERS_AN_HOUR, "redemptions")
         self.has, self.signer_of = registry.is_holder, tenant_usage.signer_of
 
     @property
@@ -62,12 +62,12 @@ class HolderGate:
         """Register and admit a holder. Call this before funding it, so that a crash cannot lock out a funded holder."""
         account = NodeId(registration.transaction.signer)
         if not self.has(account):  # anyone can replay a redemption from the ledger, so count it only once
-            self._lately.take(account, self._node.now())
+            self._rate_limit.take(account, self._node.now())
         try:
             await self._ledger_client.register(registration)
         except errors.QuorateError:
             if not self.has(account):  # nothing was spent, so one note could otherwise exhaust the limit
-                self._lately.give_back(account)
+                self._rate_limit.give_back(account)
             raise
         self._tenant_usage.forget_holders()
         await self._registry.add_holder(account)

@@ -63,13 +63,13 @@ class NoteHandler:
         self._checking = asyncio.Lock()
         self._spending = WeakValueDictionary[bytes, asyncio.Lock]()
         self._verdicts = FIFOCache[bytes, bool](VERDICTS_MAX)
-        node.read(Proven, self._proved)
+        node.read(Proven, self._on_proof)
         self._requests = PeerRequests[NoteNews](node)
-        self._requests.listen(NoteNews, lambda news: news.nonce)
+        self._requests.listen(NoteNews, lambda response: response.nonce)
 
-    async def page(self, asked: NoteQuestion, caller: Caller) -> NotePage:
-        news, newest = await self._proven(self._question(asked.kind, start=asked.start))
-        return NotePage(self._node.node_id, self._terms.puzzle_bits, self._lets_in(caller), newest, news.leaves)
+    async def page(self, request: NoteQuestion, caller: Caller) -> NotePage:
+        response, newest = await self._query_with_proof(self._build_query(request.kind, start=request.start))
+        return NotePage(self._node.node_id, self._terms.puzzle_bits, self._lets_in(caller), newest, response.leaves)
 
     async def add(self, order: MoneyOrder) -> None:
         tx = read_transaction(order.transaction)
@@ -81,32 +81,34 @@ class NoteHandler:
         # Check the job first, because validators throttle a node that sends them many refused bytes.
         job, holders = tx.value.job, self._holders
         if job and not (holders and holders.signer_of(body_digest("job", job)) == tx.signer):
-            said, fix = "this node knows no such job of yours", "add the note at the node that ran the job"
-            raise errors.UnknownJob(said, field="job", fix=fix)
+            message, fix = "this node knows no such job of yours", "add the note at the node that ran the job"
+            raise errors.UnknownJob(message, field="job", fix=fix)
         await self._post(order, tx.value.kind.amount_micro + NOTE_FEE_MICRO)
 
     async def _set_payouts(self, order: MoneyOrder) -> None:
         """Post a `shield_payouts` transaction, unless the ledger may run a release that cannot read it."""
         if self._node.members.protocol < ShieldPayouts.first_protocol:
-            said = (
+            message = (
                 f"payouts into notes require protocol {ShieldPayouts.first_protocol}, but the network uses an older one"
             )
-            raise errors.PolicyRefused(said, field="network", fix="ask a governor to run quorate network upgrade")
+            raise errors.PolicyRefused(message, field="network", fix="ask a governor to run quorate network upgrade")
         answer = await self._ledger_client.post(order)
         if answer is None:
             raise ledger_silent("run the command again")
         if answer.status == Status.NOT_AUTHORISED:
-            said = "this account belongs to a person, and only a provider's account has payouts"
-            raise errors.PolicyRefused(said, field="of", fix="name the provider's directory, such as --of provider-1")
+            message = "this account belongs to a person, and only a provider's account has payouts"
+            raise errors.PolicyRefused(
+                message, field="of", fix="name the provider's directory, such as --of provider-1"
+            )
         if answer.status != Status.OK:
             raise _refusal(answer.status, answer.detail)
 
-    async def spend(self, asked: NoteSpending, caller: Caller) -> RecordProof:
+    async def spend(self, request: NoteSpending, caller: Caller) -> RecordProof:
         """Spend a note, and return the proof of the ledger's event. If it was already spent, prove that spend."""
         node = self._node
-        name = value_digest(asked.spend)
+        name = value_digest(request.spend)
         bits = self._terms.puzzle_bits
-        if not solves(ticket_puzzle(node.network, node.node_id), NodeId(name), asked.solution, bits):
+        if not solves(ticket_puzzle(node.network, node.node_id), NodeId(name), request.solution, bits):
             fix = "solve the puzzle that POST /v1/note-pages specifies"
             raise errors.InvalidField(
                 "the solution does not solve the node's proof-of-work puzzle",
@@ -115,24 +117,24 @@ class NoteHandler:
                 fix=fix,
             )
         # A note has many valid spends. If they ran concurrently, each would be admitted, but only one would pay.
-        async with self._spending.setdefault(asked.spend.nullifier, asyncio.Lock()):
-            return await self._spend_alone(asked, caller)
+        async with self._spending.setdefault(request.spend.nullifier, asyncio.Lock()):
+            return await self._spend_alone(request, caller)
 
-    async def _spend_alone(self, asked: NoteSpending, caller: Caller) -> RecordProof:
-        node, spend = self._node, asked.spend
-        question = self._question(spend.kind, size=spend.size, nullifier=spend.nullifier)
-        if not (news := await self._news(question)).event:
-            await self._require_true(spend, news)
-            await self._welcome(asked, caller)
+    async def _spend_alone(self, request: NoteSpending, caller: Caller) -> RecordProof:
+        node, spend = self._node, request.spend
+        query = self._build_query(spend.kind, size=spend.size, nullifier=spend.nullifier)
+        if not (response := await self._query_ledger(query)).event:
+            await self._require_valid(spend, response)
+            await self._admit_receiver(request, caller)
             await self._post(signed_order(node.identity, node.network, spend, node.ports.entropy.draw))
-        _, proof = await self._proven(question, is_there=True)
+        _, proof = await self._query_with_proof(query, is_there=True)
         assert proof is not None
         return proof
 
-    async def _require_true(self, spend: SpendNote, news: NoteNews) -> None:
+    async def _require_valid(self, spend: SpendNote, response: NoteNews) -> None:
         """Verify a spend's proof, since the ledger would penalize this node for an invalid one. Checks run one at a
         time to leave cores free. Both verdicts are cached, so that every check costs a new puzzle solution."""
-        if spend.network != self._node.network or news.root != spend.root:
+        if spend.network != self._node.network or response.root != spend.root:
             raise _refusal(Status.NOTE_ROOT_UNKNOWN)
         name, genesis = value_digest(spend), self._node.genesis
         async with self._checking:
@@ -143,8 +145,8 @@ class NoteHandler:
             if not self._verdicts[name]:
                 raise _refusal(Status.NOTE_FORGED)
 
-    async def _welcome(self, asked: NoteSpending, caller: Caller) -> None:
-        spend, registration = asked.spend, asked.registration
+    async def _admit_receiver(self, request: NoteSpending, caller: Caller) -> None:
+        spend, registration = request.spend, request.registration
         if registration is None:
             if spend.kind.amount_micro:
                 await self._ledger_client.holdings(spend.receiver)  # raises UnknownAccount
@@ -171,27 +173,31 @@ class NoteHandler:
 
     # The ledger
 
-    def _question(self, kind: NoteKind, *, size: int = 0, start: int = 0, nullifier: bytes | None = None) -> AskNotes:
+    def _build_query(
+        self, kind: NoteKind, *, size: int = 0, start: int = 0, nullifier: bytes | None = None
+    ) -> AskNotes:
         return AskNotes(self._node.network, kind, size, start, nullifier, bytes(DIGEST_BYTES))
 
-    async def _news(self, question: AskNotes) -> NoteNews:
-        ask = replace(question, nonce=self._node.ports.entropy.draw(DIGEST_BYTES))
-        news = await self._ledger_client.query(self._requests, ask, ask.nonce)
-        if news is None:
+    async def _query_ledger(self, query: AskNotes) -> NoteNews:
+        request = replace(query, nonce=self._node.ports.entropy.draw(DIGEST_BYTES))
+        response = await self._ledger_client.query(self._requests, request, request.nonce)
+        if response is None:
             raise ledger_silent(_RETRY)
-        return news
+        return response
 
-    async def _proven(self, question: AskNotes, *, is_there: bool = False) -> tuple[NoteNews, RecordProof | None]:
+    async def _query_with_proof(
+        self, query: AskNotes, *, is_there: bool = False
+    ) -> tuple[NoteNews, RecordProof | None]:
         """Query the ledger, and retry until the event's proof has arrived in its own message, which may be late or
         lost. With `is_there`, also retry while a lagging validator does not know the event."""
         for _ in range(PROOF_TRIES):
-            news = await self._news(question)
-            if news.event in self._proofs or not (news.event or is_there):
-                return news, self._proofs.get(news.event)
+            response = await self._query_ledger(query)
+            if response.event in self._proofs or not (response.event or is_there):
+                return response, self._proofs.get(response.event)
             await asyncio.sleep(PROOF_WAIT_S)
         raise ledger_silent(_RETRY)
 
-    def _proved(self, message: Message, turn: Turn) -> None:
+    def _on_proof(self, message: Message, turn: Turn) -> None:
         node = self._node
         # Most events are about jobs, and their proofs need not be verified again here.
         proven = node.transactions.proven(message) if any(name.encode() in message.body for name in _EVENTS) else None
@@ -237,5 +243,5 @@ def _refusal(status: str, detail: str = "") -> errors.QuorateError:
     }
     if status not in known:
         return build_refusal_error(status, detail, "note")
-    kind, said, fix = known[status]
-    return kind(said, field="note", fix=fix)
+    kind, message, fix = known[status]
+    return kind(message, field="note", fix=fix)

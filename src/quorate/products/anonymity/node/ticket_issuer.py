@@ -68,7 +68,7 @@ class Issuer:
         self._posted: tuple[Digest | None, int] = None, 0
         self._renewals = Hourly(RENEWALS_AN_HOUR, "renewals")
         self._returns = Hourly(RETURNS_AN_HOUR, "tickets of other nodes")
-        node.read(Proven, self._proved)
+        node.read(Proven, self._on_proof)
         self._requests = PeerRequests[TicketNews](node)
         self._requests.listen(TicketNews, lambda news: news.nonce)
 
@@ -82,25 +82,27 @@ class Issuer:
     async def sales(self) -> TicketSales:
         """Return the sales with their proofs. Retry, because proofs come in separate messages that may be lost."""
         for _ in range(PROOF_TRIES):
-            news = await self._news()
-            known = [self._proofs.get(one.key) for one in news]
-            proofs = [proof for proof, one in zip(known, news, strict=True) if proof and proof[0] >= one.sold]
-            if len(proofs) == len(news):
+            sales = await self._query_sales()
+            known = [self._proofs.get(one.key) for one in sales]
+            proofs = [proof for proof, one in zip(known, sales, strict=True) if proof and proof[0] >= one.sold]
+            if len(proofs) == len(sales):
                 events, handovers = tuple(proof[1] for proof in proofs), tuple(self._node.validator_history.handovers)
                 stamps = tuple(dict.fromkeys(stamp for proof in proofs for stamp in proof[2]))
                 return TicketSales(self._node.node_id, self.holders.terms.puzzle_bits, events, handovers, stamps)
             await asyncio.sleep(PROOF_WAIT_S)
         raise ledger_silent(_RETRY)
 
-    async def _news(self) -> tuple[TicketsSold, ...]:
+    async def _query_sales(self) -> tuple[TicketsSold, ...]:
         after, until_ms = self._posted
-        ask = AskTickets(self._node.network, after if self._node.now() < until_ms else None, self._draw(DIGEST_BYTES))
-        news = await self._ledger_client.query(self._requests, ask, ask.nonce)
-        if news is None:
+        request = AskTickets(
+            self._node.network, after if self._node.now() < until_ms else None, self._draw(DIGEST_BYTES)
+        )
+        response = await self._ledger_client.query(self._requests, request, request.nonce)
+        if response is None:
             raise ledger_silent(_RETRY)
-        return news.sales
+        return response.sales
 
-    def _proved(self, message: Message, turn: Turn) -> None:
+    def _on_proof(self, message: Message, turn: Turn) -> None:
         if type_tag(TicketsSold).encode() not in message.body or not (
             proven := self._node.transactions.proven(message)
         ):
@@ -127,7 +129,7 @@ class Issuer:
         node = self._node
         async with self._making:
             epoch = node.ports.clock.now_ms() // EPOCH_MS
-            if all((one.key.epoch, one.key.amount_micro) != (epoch, amount_micro) for one in await self._news()):
+            if all((one.key.epoch, one.key.amount_micro) != (epoch, amount_micro) for one in await self._query_sales()):
                 modulus, prime = await asyncio.to_thread(blind_rsa.new_key, MODULUS_BYTES)
                 sealed = seal_chunks(self._seal_key(modulus), prime, modulus)
                 key = TicketKey(node.network, node.node_id, epoch, MicroCredits(amount_micro), modulus, sealed)
@@ -138,7 +140,7 @@ class Issuer:
         return digest("ticket prime", self._node.identity.to_bytes(), modulus)
 
     async def _own_key(self, value: BuyTicket | RedeemTicket) -> TicketKey:
-        for one in await self._news():
+        for one in await self._query_sales():
             if value_digest(one.key) == value.key:
                 return one.key
         is_old = valid_until_ms(value.epoch) <= self._node.ports.clock.now_ms()
@@ -166,11 +168,11 @@ class Issuer:
         await self._post(signed_order(node.identity, node.network, signed, self._draw))
         return signed
 
-    async def redeem(self, asked: Redemption) -> None:
+    async def redeem(self, request: Redemption) -> None:
         node = self._node
-        tx = read_transaction(asked.ticket)
+        tx = read_transaction(request.ticket)
         bits = self.holders.terms.puzzle_bits
-        if not solves(ticket_puzzle(node.network, node.node_id), tx.signer, asked.solution, bits):
+        if not solves(ticket_puzzle(node.network, node.node_id), tx.signer, request.solution, bits):
             fix = "solve the puzzle that GET /v1/tickets specifies"
             raise errors.InvalidField(
                 "the solution does not solve the node's proof-of-work puzzle",
@@ -178,18 +180,18 @@ class Issuer:
                 limit=f"{bits} bits",
                 fix=fix,
             )
-        ticket = _ticket_in(asked)
+        ticket = _read_ticket(request)
         key, message = await self._own_key(ticket), ticket_message(ticket.key, ticket.prefix, tx.signer)
         if not blind_rsa.verifies(key.modulus, message, ticket.signature):
             raise _refusal(Status.TICKET_FORGED)
-        await self.holders.let_in(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
-        await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
+        await self.holders.let_in(MoneyOrder(request.registration, request.stamp, request.bundle))
+        await self._post(MoneyOrder(request.ticket, request.stamp, request.bundle))
 
-    async def relay(self, asked: Redemption) -> None:
-        _ticket_in(asked)
-        self._returns.take(asked.ticket.signer, self._node.now())
-        await self._ledger_client.register(MoneyOrder(asked.registration, asked.stamp, asked.bundle))
-        await self._post(MoneyOrder(asked.ticket, asked.stamp, asked.bundle))
+    async def relay(self, request: Redemption) -> None:
+        _read_ticket(request)
+        self._returns.take(request.ticket.signer, self._node.now())
+        await self._ledger_client.register(MoneyOrder(request.registration, request.stamp, request.bundle))
+        await self._post(MoneyOrder(request.ticket, request.stamp, request.bundle))
 
     async def _post(self, order: MoneyOrder, also_good: str = Status.OK, price_micro: int = 0) -> None:
         answer = await self._ledger_client.post(order)
@@ -203,9 +205,9 @@ class Issuer:
             self._posted = answer.transaction, self._node.now() + LAG_MS
 
 
-def _ticket_in(asked: Redemption) -> RedeemTicket:
-    tx = read_transaction(asked.ticket)
-    if not isinstance(tx.value, RedeemTicket) or asked.registration.signer != tx.signer:
+def _read_ticket(request: Redemption) -> RedeemTicket:
+    tx = read_transaction(request.ticket)
+    if not isinstance(tx.value, RedeemTicket) or request.registration.signer != tx.signer:
         raise errors.InvalidField(
             f"an anonymous account must be registered by redeeming a payment ticket, but this {tx.signed.noun} "
             "transaction redeems no ticket for the registering key",
@@ -248,5 +250,5 @@ def _refusal(status: str, detail: str = "") -> errors.QuorateError:
     }
     if status not in known:
         return build_refusal_error(status, detail, "ticket")
-    kind, said, fix = known[status]
-    return kind(said, field="ticket", fix=fix)
+    kind, message, fix = known[status]
+    return kind(message, field="ticket", fix=fix)

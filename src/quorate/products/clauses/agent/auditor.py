@@ -42,10 +42,10 @@ class Auditor(AuditHandler):
                 self._index = self._index or LogIndex(self._tools.folder / "index.db", self._log)
                 await self._catch_up(self._index)
                 yield self._index
-            except (sqlite3.Error, OSError) as fault:
+            except (sqlite3.Error, OSError) as error:
                 self._index = None  # reopening detects any damage and rebuilds the index
                 raise WorldError(
-                    f"the audit log's search index cannot be updated: {fault}",
+                    f"the audit log's search index cannot be updated: {error}",
                     field="index",
                     fix="free some disk space, or try again",
                 ) from None
@@ -53,7 +53,7 @@ class Auditor(AuditHandler):
     async def case_entries(self, beginning: str) -> list[tuple[int, Entry]]:
         """Return the entries, with their log indexes, of the case with this id prefix. Raise UnknownCase."""
         async with self.index() as index:
-            return entries_at(self._log, index.search({"case": _one_case(index, beginning)}))
+            return entries_at(self._log, index.search({"case": _resolve_case(index, beginning)}))
 
     async def file(self, name: FileName) -> bytes:
         """Return a public or private file. If it is missing, raise Gone with the date of its deletion."""
@@ -67,12 +67,12 @@ class Auditor(AuditHandler):
         filters = msgspec.structs.asdict(wanted) | {"limit": 0, "kind": "" if wanted.kind == "any" else wanted.kind}
         async with self.index() as index:
             found, total = entries_at(self._log, index.search(filters, wanted.limit)), index.count(filters)
-        return FoundEntries(tuple(self._found(*each) for each in found), total)
+        return FoundEntries(tuple(self._build_found_entry(*each) for each in found), total)
 
     async def lineage(self, beginning: str) -> CaseLineage:
         async with self.index() as index:
             if index.cases({"case": beginning}):
-                cases, through = [_one_case(index, beginning)], ""
+                cases, through = [_resolve_case(index, beginning)], ""
             else:
                 cases, through = index.cases({"job": beginning}) or index.cases({"digest": beginning}), beginning
             if not cases:
@@ -106,16 +106,16 @@ class Auditor(AuditHandler):
                 await asyncio.sleep(0)
             self._log.check_tiles()
             await self._log_writer.check_anchor()
-        except (BrokenLog, LogForked) as fault:
-            return LogReport(size, search.cases, len(present), 0, 0, (), 1, (f"{fault.field}: {fault.message}",))
+        except (BrokenLog, LogForked) as error:
+            return LogReport(size, search.cases, len(present), 0, 0, (), 1, (f"{error.field}: {error.message}",))
         needed = {name: f"clause {clause}" for name, clause in of_clauses.items() if name not in search.deleted}
         needed |= {name: f"entry {place}" for name, place in search.files.items()}
-        findings = search.findings + [found async for found in self._file_faults(needed)]
+        findings = search.findings + [found async for found in self._check_files(needed)]
         unnamed = tuple(sorted(present - needed.keys())[:SHOWN_MAX])
         counts = (size, search.cases, len(present), len(search.deleted), self._log_writer.view().anchored)
         return LogReport(*counts, unnamed, len(findings), tuple(findings[:SHOWN_MAX]))
 
-    async def _file_faults(self, needed: dict[FileName, str]) -> AsyncIterator[str]:
+    async def _check_files(self, needed: dict[FileName, str]) -> AsyncIterator[str]:
         for name, user in needed.items():
             try:
                 await self.file(name)
@@ -133,7 +133,7 @@ class Auditor(AuditHandler):
             await asyncio.sleep(0)
             self._log_writer.flush()
 
-    def _found(self, place: int, entry: Entry) -> FoundEntry:
+    def _build_found_entry(self, place: int, entry: Entry) -> FoundEntry:
         anchor = self._log_writer.anchored_at(place)
         return FoundEntry(
             place=place,
@@ -162,19 +162,19 @@ def files_of(text_store: TextStore, digest: FileName) -> set[FileName]:
 def gone(name: FileName, deletions: list[tuple[int, Entry]]) -> Gone:
     """Return the error for a missing file. `deletions` are the entries that deleted it, with their log indexes."""
     if not deletions:
-        said = f"{name} is lost, and no entry says that it was deleted"
-        return _Lost(said, field="file", fix="restore the file from a backup")
+        message = f"{name} is lost, and no entry says that it was deleted"
+        return _Lost(message, field="file", fix="restore the file from a backup")
     place, entry = deletions[-1]
-    said = f"{name} was deleted on {date_of(entry.at_ms)} (entry {place}: {getattr(entry, 'reason', '')})"
-    return Gone(said, field="file", fix="use an export that was created before the deletion")
+    message = f"{name} was deleted on {date_of(entry.at_ms)} (entry {place}: {getattr(entry, 'reason', '')})"
+    return Gone(message, field="file", fix="use an export that was created before the deletion")
 
 
-def _one_case(index: LogIndex, beginning: str) -> str:
-    cases = index.cases({"case": beginning}) if beginning else []
+def _resolve_case(index: LogIndex, prefix: str) -> str:
+    cases = index.cases({"case": prefix}) if prefix else []
     if not cases:
-        raise UnknownCase(f"the log has no case {beginning!a}", field="case", fix="find the id with quorate case list")
+        raise UnknownCase(f"the log has no case {prefix!a}", field="case", fix="find the id with quorate case list")
     if len(cases) > 1:
         raise InvalidField(
-            f"the ids of {len(cases)} cases begin with {beginning}", field="case", fix="give more digits of the case id"
+            f"the ids of {len(cases)} cases begin with {prefix}", field="case", fix="give more digits of the case id"
         )
     return cases[0]

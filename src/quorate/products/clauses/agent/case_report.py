@@ -68,9 +68,9 @@ class CaseStory:
                 taken = f"; takes over case {entry.takes_over[:8]}" if entry.takes_over else ""
                 return CaseLine("trigger", name, reading, _unless_gone(self._signers) + taken, 1)
             case kinds.StepJudged():
-                return self._judged(entry)
+                return self._build_policy_line(entry)
             case kinds.StepVoted():
-                return self._voted(entry)
+                return self._build_vote_line(entry)
             case kinds.StepLate():
                 return CaseLine("late", entry.step, "late", f"was due at {time_text(entry.due_ms)}", entry.attempt)
             case kinds.StepObjected():
@@ -79,7 +79,7 @@ class CaseStory:
             case kinds.PaymentApproved():
                 self._approvals[entry.attempt] += 1
             case kinds.PaymentMade():
-                return self._paid(entry)
+                return self._build_payment_line(entry)
             case kinds.CaseRewound():
                 how = f"from step {entry.step}: {entry.reason}"
                 return CaseLine("rewind", "rewind", f"attempt {entry.attempt}", how, entry.attempt)
@@ -91,7 +91,7 @@ class CaseStory:
         signed = (each.keyid for each in read_signed(self._files.file(self._case.start.event), None).signatures)
         return "signed by " + ", ".join(self._called(did) for did in signed if did in self._clause.on.senders)
 
-    def _judged(self, entry: kinds.StepJudged) -> CaseLine | None:
+    def _build_policy_line(self, entry: kinds.StepJudged) -> CaseLine | None:
         """Return the line for a policy decision, or None if it adds nothing to the report."""
         if not entry.allowed:
             return CaseLine("policy", "policy", f"denies step {entry.step}", f'"{entry.rule}"', entry.attempt)
@@ -106,7 +106,7 @@ class CaseStory:
             "policy", "policy", f"{entry.providers} of {entry.providers + out} providers", how, entry.attempt
         )
 
-    def _voted(self, entry: kinds.StepVoted) -> CaseLine:
+    def _build_vote_line(self, entry: kinds.StepVoted) -> CaseLine:
         step, name = self._clause.step(entry.step), entry.output
         if name is None:
             return CaseLine("step", entry.step, "no result", entry.reason, entry.attempt, job=entry.job)
@@ -121,7 +121,7 @@ class CaseStory:
         how += f"; {entry.reason}" if entry.reason else ""
         return CaseLine("step", entry.step, _unless_gone(found), how, entry.attempt, job=entry.job, verified=True)
 
-    def _paid(self, entry: kinds.PaymentMade) -> CaseLine:
+    def _build_payment_line(self, entry: kinds.PaymentMade) -> CaseLine:
         times = "once" if entry.amount_micro == self._case.paid_micro else f"in attempt {entry.attempt}"
         how = f"{in_credits(entry.amount_micro)} to {self._called(entry.to)}, {times}"
         agreeing = self._agreeing(self._approvals[entry.attempt])

@@ -65,9 +65,9 @@ class Cases:
     def short_id(self, case_id: str) -> str:
         """Return the shortest prefix, of at least four digits, that identifies this saved case."""
         for digits in range(4, len(case_id)):
-            beginning = case_id[:digits].encode()
-            rows = self._tools.store.scan(CASES, after=beginning, limit=2)
-            if sum(key.startswith(beginning) for key, _ in rows) <= 1:
+            prefix = case_id[:digits].encode()
+            rows = self._tools.store.scan(CASES, after=prefix, limit=2)
+            if sum(key.startswith(prefix) for key, _ in rows) <= 1:
                 return case_id[:digits]
         return case_id
 
@@ -80,24 +80,24 @@ class Cases:
 
     def require_room(self, more: int) -> None:
         if more and len(self.waiting) + more > self.waiting_max:
-            said, limit = (
+            message, limit = (
                 f"the agent's queue is full: {len(self.waiting):,} cases are waiting to start",
                 f"{self.waiting_max:,}",
             )
             fix = f"send the event again in {COME_BACK_S} s"
-            raise QueueFull(said, field="queue", limit=limit, fix=fix).after(COME_BACK_S)
+            raise QueueFull(message, field="queue", limit=limit, fix=fix).after(COME_BACK_S)
 
     def add(self, case: CaseState) -> None:
         """Add a new case. Await `journal.saved` before reporting it."""
-        self._keep(case, [case.start])
+        self._save(case, [case.start])
         place = self.live[case.id].entries[0]
         self._tools.journal.add(rows=[Row(NEWEST, (2**63 - place).to_bytes(8), case.id.encode())])
-        self._let_in()
+        self._open_waiting()
 
     def apply(self, case_id: str, event: CaseEvent) -> CaseState:
         """Apply an event to a case. Await `journal.saved` before reporting or acting on the new state."""
         self._step(self.named(case_id), event)
-        self._let_in()
+        self._open_waiting()
         return self.named(case_id)
 
     def tick(self) -> None:
@@ -105,7 +105,7 @@ class Cases:
         for case_id in sorted(self.live.keys() - self.waiting):
             if (due_ms := machine.deadline(self.live[case_id])) is not None and due_ms <= now_ms:
                 self._step(self.live[case_id], CaseTick())
-        self._let_in()
+        self._open_waiting()
 
     async def changed(self, case_id: str, changes: int, wait_s: float) -> None:
         """Wait until the case has had more than `changes` changes or has ended, or until the timeout."""
@@ -117,9 +117,9 @@ class Cases:
     def _step(self, case: CaseState, event: CaseEvent) -> None:
         after, entries = machine.step(case, event, self._tools.now_ms())
         if after is not case:
-            self._keep(after, entries)
+            self._save(after, entries)
 
-    def _keep(self, case: CaseState, entries: Sequence[Entry]) -> None:
+    def _save(self, case: CaseState, entries: Sequence[Entry]) -> None:
         journal, key = self._tools.journal, case.id.encode()
         case = msgspec.structs.replace(case, entries=(*case.entries, *journal.add(entries)))
         journal.add(rows=[Row(CASES, key, msgspec.msgpack.encode(case))])
@@ -141,7 +141,7 @@ class Cases:
         if case.ended_ms:
             del self.live[case.id]
 
-    def _let_in(self) -> None:
+    def _open_waiting(self) -> None:
         while self._early and self._early[0][0] <= self._tools.now_ms():
             case = self.live[heapq.heappop(self._early)[1]]
             heapq.heappush(self._queue, (machine.rank(case), case.id))

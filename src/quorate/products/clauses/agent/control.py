@@ -68,5 +68,5 @@ def _await_socket(folder: Path, process: Process) -> None:
         time.sleep(0.03)
     if error := processes.last_error(folder):
         raise error_named(error.kind, error.message, field=error.field, limit=error.limit, fix=error.fix)
-    said = f"the agent did not start: {processes.last_line(folder)}"
-    raise WorldError(said, field="agent", limit=f"{START_S:.0f} s", fix=f"see {folder / 'log.txt'}")
+    message = f"the agent did not start: {processes.last_line(folder)}"
+    raise WorldError(message, field="agent", limit=f"{START_S:.0f} s", fix=f"see {folder / 'log.txt'}")

@@ -48,6 +48,8 @@ class CredentialHandler(CredentialAnswers):
     async def add(self, content: bytes) -> CredentialFile:
         return CredentialFile(await to_thread(self._credential_store().add, content))
 
-    async def check(self, ask: CredentialCheck) -> CredentialView:
-        read_credential(ask.presentation)  # reject an id, which would reveal a stored credential's claims
-        return await to_thread(self._credential_store().check, ask.presentation, ask.issuers, ask.at_ms or None)
+    async def check(self, request: CredentialCheck) -> CredentialView:
+        read_credential(request.presentation)  # reject an id, which would reveal a stored credential's claims
+        return await to_thread(
+            self._credential_store().check, request.presentation, request.issuers, request.at_ms or None
+        )

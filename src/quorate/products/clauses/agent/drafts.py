@@ -39,7 +39,7 @@ def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels:
         builder.program(*native_program(read_wheel_list(wheels, step.wheels)))
         files[step.program] = program
     elif step.kind == "script":
-        builder.any_program(*_runtimes(step.program, program, step.runtime, tuple(files), step.memory_bytes))
+        builder.any_program(*_list_runtimes(step.program, program, step.runtime, tuple(files), step.memory_bytes))
         files[step.program] = program
     elif step.kind == "function":
         builder.function_named(step.program.removeprefix("fn:"))
@@ -81,9 +81,9 @@ def require_provable_step(step: Step, program: bytes) -> None:
         )
     try:
         draft = proved_builder(step, program, [b"" if each.kind == "bytes" else 0 for each in parameters]).build()
-    except NotProvable as fault:
-        fault.field = f"step {step.name}: {fault.field}"
-        fault.fix = "set a lower `fuel` for the step" if fault.limit else CALL_INSTEAD
+    except NotProvable as error:
+        error.field = f"step {step.name}: {error.field}"
+        error.fix = "set a lower `fuel` for the step" if error.limit else CALL_INSTEAD
         raise
     if step.fuel not in (None, draft.limits.fuel):
         limit = f"the {draft.limits.fuel:,} cycles that {step.program} declares"
@@ -120,7 +120,7 @@ def _is_command(program: bytes) -> bool:
 
 
 @lru_cache(maxsize=256)
-def _runtimes(
+def _list_runtimes(
     path: str, source: bytes, runtime: str, sent: tuple[str, ...], memory_bytes: int | None
 ) -> tuple[tuple[Program, bytes], ...]:
     files, runtimes, _ = packed_script(Script(path, source, NOWHERE, is_alone=True), runtime, sent, lambda line: None)
