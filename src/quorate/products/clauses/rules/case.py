@@ -90,8 +90,7 @@ def deadline(case: CaseState) -> int | None:
 
 
 def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
-    """Apply an event, and return the new state and log entries. An invalid rewind raises NotFinished or
-    InvalidField."""
+    """Apply an event, and return the new state and log entries. A bad rewind raises NotFinished or InvalidField."""
     timed = replace(case, last_ms=max(case.last_ms, now_ms))
     after, entries = _handle_event(timed, event)
     if after.end and not after.runs and not after.ended_ms:

@@ -361,8 +361,7 @@ class _Reader:
         )
 
     def _proved(self, step: Step, table: _StepTable, field: str) -> Step:
-        """Parse a proved step. It must name bytecode rather than source code, because the proof is about the
-        bytecode."""
+        """Parse a proved step. It must name bytecode, not source code, because the proof is about the bytecode."""
         program = table.run or ""
         if not (_PATH.fullmatch(program) and program.endswith(".mhb")):
             fix = "build bytecode from a contract with quorate contract build, or use the proof method quorum"

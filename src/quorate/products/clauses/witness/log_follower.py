@@ -304,8 +304,7 @@ class Witness:
         raise _NotNow(Deed("approved", "", f"the end of {name}"), AGAIN_MS_MAX)
 
     def _stranded_vote(self, contract: str, cover: CoverState) -> bytes:
-        """Return the event of this witness's vote that can never pay, as after a race for the cap. It blocks
-        consent."""
+        """Return an event for which this witness's vote can never pay. Such a vote blocks ending the cover."""
         for asked in (entry_of(self.history.entry(at)) for at in self._case_index.unproven.values()):
             if isinstance(asked, PaymentAsked) and asked.contract == contract:
                 with contextlib.suppress(InvalidField):
@@ -381,8 +380,7 @@ class Witness:
         return await self._examiner.refusal_of_sender(case)
 
     def _first_with_key(self, cover: CoverState, asked: PaymentAsked, index: int) -> str:
-        """Return an earlier case with the same payment key. A witness has one vote per key, and must not split
-        votes."""
+        """Return an earlier case with the same payment key. Votes split between such cases would pay neither."""
         key = cover.key_of(payout_of(asked).event).hex()
         earlier = (at for at in self._case_index.owing.values() if at < index and at not in self._refused)
         for other in (entry_of(self.history.entry(at)) for at in earlier):

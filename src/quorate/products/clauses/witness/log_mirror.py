@@ -14,8 +14,7 @@ from quorate.products.clauses.audit.signed_checkpoints import TreeHead, checked_
 
 ENTRY, STANDING = "entry", "log"
 NEWS_BYTES_MAX = 1 << 28
-"""Limits one download. Entries cannot be verified until all have arrived, so an agent could otherwise exhaust
-memory."""
+"""Limits one download, whose entries cannot be verified until all have arrived. It protects the witness's memory."""
 
 FetchTile = Callable[[str], Awaitable[bytes]]
 

@@ -30,10 +30,7 @@ def amount_due(story: Story, step: Step) -> int | Fault | None:
 
 
 def check_asked(story: Story, step: Step, request: PaymentAsked, before: Sequence[bytes]) -> bool:
-    """Check a payment request against the clause, and return whether its amount could be recomputed.
-
-    `before` holds the case's earlier entries.
-    """
+    """Check a payment request, and return whether its amount was recomputed. `before` has the earlier entries."""
     require(
         request.contract == step.contract,
         "the payment is requested from a different contract than the clause specifies",

@@ -71,8 +71,7 @@ async def stream_response(events: Events, *, is_numbered: bool = False) -> Respo
 
 
 def error_response(error: QuorateError, status: int = 0) -> Response:
-    """Return an error response that forbids retries. OpenAI's clients would retry twice, and each try may cost
-    money."""
+    """Return an error response that forbids retries. OpenAI's clients would retry twice, and each try may be billed."""
     body = msgspec.json.encode(_error_fields(error))
     return Response(body, status or _status(error), {"x-should-retry": "false"}, JSON)
 

@@ -43,8 +43,7 @@ class Plan:
     check: Callable[[Sequence[bytes], int], Iterable[str]] | None = None
     """Returns warnings about the output. Like `join`, it takes the outputs and the index of their first piece."""
     new_argument: str = ""
-    """An argument in use that earlier releases lack. Their build of the model would reject the job and still be
-    paid."""
+    """An argument of this plan that earlier releases lack. Their model would reject the job and still be paid."""
 
     def answer(self, outputs: Sequence[bytes], bought: Sequence[Bought] = (), first: int = 0) -> Answer:
         parts = self._joined(outputs, first)
