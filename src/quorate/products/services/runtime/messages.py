@@ -1,4 +1,4 @@
-"""The messages between a worker for apps and its parent, and what both know of a release."""
+"""The messages between an app's worker process and its parent, and the checks of a release that both sides use."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from quorate.products.services.runtime.piece_exchange import PieceFound, PiecesM
 from quorate.products.services.runtime.runner_interface import AppCall, AppState
 
 START_FUEL = 6 * 10**10
-"""For the import of a Python app."""
+"""The fuel limit for importing a Python app."""
 REQUEST_FUEL_MIN, REQUEST_FUEL_MAX = 10**5, 10**11
 TAKEOVER_FUEL = REQUEST_FUEL_MAX
-"""For the import on the real state and the migration together."""
+"""The fuel limit for deploying a version: its import on the real state, and its migration."""
 ANSWER_BYTES_MAX = 8 * MIB
 _ENTRY = re.compile(r"[\w.-]+:[\w.]+(\(\))?", re.ASCII)
 _ENTRY_WITH_ARGUMENTS = re.compile(r"[\w.-]+:[\w.]+(\([^\0\n]*\))?", re.ASCII)
@@ -33,7 +33,7 @@ _Sent: TypeAlias = Annotated[tuple[tuple[Word, SentBytes], ...], msgspec.Meta(ma
 
 
 class AppSetup(frames.Frame, frozen=True):
-    """`files` are the names of the descriptors that the worker was given."""
+    """The first message to a worker. `files` names the descriptors that the worker was given."""
 
     release: Release
     files: tuple[str, ...]
@@ -41,7 +41,7 @@ class AppSetup(frames.Frame, frozen=True):
 
 
 class MakeAppImage(frames.Frame, frozen=True):
-    """The worker answers with the parts of the image in their order, and then with `AppImageMade`."""
+    """Requests the app's memory image. The worker sends its parts in order, and then `AppImageMade`."""
 
 
 class AppImagePart(frames.Frame, frozen=True):
@@ -49,22 +49,23 @@ class AppImagePart(frames.Frame, frozen=True):
 
 
 class AppImageMade(frames.Frame, frozen=True):
-    """`failure` says why the app does not start, or is empty. `log` has what a failed app has printed."""
+    """Ends an image. `failure` is empty or the reason why the app does not start, and `log` a failed app's output."""
 
     failure: Annotated[str, msgspec.Meta(max_length=1024)]
     log: Annotated[bytes, msgspec.Meta(max_length=MESSAGE_LOG_BYTES_MAX)] = b""
 
 
 class RunAppCalls(frames.Frame, frozen=True):
-    """The worker sends an `AppCallEnded` for each call, and waits for nothing in between but pieces."""
+    """Requests a batch of calls. The worker sends an `AppCallEnded` for each, pausing only to fetch chunks."""
 
     state: AppState
     calls: tuple[AppCall, ...]
 
 
 class AppCallEnded(frames.Frame, frozen=True):
-    """An `AppEnd` within its limits, with the last of its new `pieces`. `failure` is the sentence if the app failed.
-    The `body` is apart from its reply, because it may be larger than a reply can carry."""
+    """A call's result (see `AppEnd`), with its remaining new chunks in `pieces` and any error message in `failure`.
+    `body` is a separate field, because it may exceed the limit of a `WebReply`.
+    """
 
     reply: WebReply
     folder: Hash
@@ -86,7 +87,7 @@ FromAppWorker: TypeAlias = (
 
 
 def release_fault(release: Release) -> str:
-    """Why no machine can run a release that is not a site, or an empty text."""
+    """Return why an app's release is invalid on every machine, or "". This does not apply to static sites."""
     known = runtime_of(release.runtime or b"")
     if not REQUEST_FUEL_MIN <= release.fuel <= REQUEST_FUEL_MAX:
         return f"the fuel of a request must be from {REQUEST_FUEL_MIN:,} to {REQUEST_FUEL_MAX:,}"
@@ -112,7 +113,7 @@ def release_fault(release: Release) -> str:
 
 
 def module_branch(release: Release, pieces: Pieces) -> Branch:
-    """The file of a WASI program. Raises a UserError, and MalformedBytes."""
+    """Return the chunk tree of a WASI program's module file. Raises a UserError or MalformedBytes."""
     found = [item for item in read_listing(pieces, release.files) if item.name == release.entry and not item.is_folder]
     if not found:
         raise MissingEntry("the deployed version of the service has no such file as its entry program", field="entry")

@@ -1,7 +1,7 @@
-"""A folder of the release with the folder of the state above it, and the difference that becomes the next state.
+"""An overlay file system: the state's files on top of the release's ("shipped") files. Its diff is the next state.
 
-The state has the files that the app has made or changed. Where the app has removed a shipped name, it has an empty file
-of that name in the folder `REMOVED`, which the app does not see. Shipped code is read-only, and no state hides it.
+The state has the files that the app has created or changed. A deleted shipped file is recorded as an empty file in the
+hidden directory `REMOVED`. Shipped code is read-only, and the state cannot override it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ REPLACED = "the shipped {} is not used, because the app has written its own"
 CODE_FOLDERS = frozenset((PACKAGES.rstrip("/").encode(), b"__pycache__"))
 
 Difference: TypeAlias = dict[bytes, "FolderItem | PieceFile | Difference"]
-"""A folder of the next state, whose new pieces are not made yet."""
+"""A directory of the next state, whose new chunks are not stored yet."""
 
 
 def is_code(shipped_name: bytes) -> bool:
@@ -33,7 +33,7 @@ def is_code(shipped_name: bytes) -> bool:
 
 
 class OverlayFolder(FolderInode):
-    """Reads its listings when the guest first looks into it."""
+    """A merged directory, which loads its listings when the guest first accesses it."""
 
     def __init__(self, reader: PieceReader, shipped: FolderItem | None, stored: FolderItem | None) -> None:
         super().__init__()
@@ -70,13 +70,13 @@ class OverlayFolder(FolderInode):
 
 
 def difference(reader: PieceReader, folder: FolderInode, below: FolderItem | None, depth: int = 0) -> Difference:
-    """What the state needs to show `folder` above the shipped folder `below`. Raises GuestStopped."""
+    """Return the diff between `folder` and the shipped directory `below`. Raises GuestStopped."""
     require_shape(folder, depth)
     shipped = reader.listing(below)
     stored = reader.listing(folder.stored if isinstance(folder, OverlayFolder) else None)
     removed_before = reader.listing(stored.get(REMOVED))
     reader.meter.pay(NAME_FUEL * (len(folder.entries) + len(shipped) + len(stored) + len(removed_before)))
-    # What the code of this release hides is kept for a later one.
+    # Stored files that this release's code hides are kept for a later release.
     kept: Difference = {name: stored[name] for name in stored.keys() & (shipped.keys() | CODE_FOLDERS) if is_code(name)}
     for name, inode in kept_entries(folder):
         original = shipped.get(name)
@@ -104,7 +104,7 @@ def size_of(entry: FolderItem | PieceFile | Difference) -> int:
 
 
 def put_difference(pieces: Pieces, folder: Difference, saved: dict[PieceFile, Digest]) -> tuple[Digest, int]:
-    """The digest and the size. A file with many names is `saved` once, as the guest has paid for it once."""
+    """Store a diff, and return its digest and size. `saved` ensures that a hard-linked file is stored only once."""
     items = []
     for name, entry in folder.items():
         if isinstance(entry, PieceFile):
@@ -123,10 +123,10 @@ def put_difference(pieces: Pieces, folder: Difference, saved: dict[PieceFile, Di
 
 
 def conflicts(reader: PieceReader, below: FolderItem | None, above: FolderItem | None, path: str = "") -> Iterator[str]:
-    """A sentence for each path at which release and state differ, and one hides the other."""
+    """Yield a message for each path at which the release and the state differ, so that one hides the other."""
     shipped, stored = reader.listing(below), reader.listing(above)
     removed = reader.listing(stored.get(REMOVED))
-    reader.meter.pay(NAME_FUEL * len(shipped))  # a few pieces can name the same folders millions of times
+    reader.meter.pay(NAME_FUEL * len(shipped))  # a few chunks can describe millions of directories
     for name, item in shipped.items():
         own, place = stored.get(name, item), path + item.name
         if is_code(name):

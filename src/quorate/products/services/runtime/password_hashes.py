@@ -1,7 +1,7 @@
 """PBKDF2 (RFC 8018), scrypt (RFC 7914) and bcrypt for a guest, at the speed of the host.
 
-The guest writes a request to `/dev/password-hash`, and reads the key from it. The price follows from the parameters
-alone, and is paid before the work. All parameters are checked here, so no build of a library decides what is refused.
+The guest writes a request to `/dev/password-hash`, and reads the key from it. The fuel depends only on the parameters,
+and is charged first. All parameters are validated here, so that no library's build decides what is rejected.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB, MIB
 
 REQUEST = struct.Struct("<8s5Q")
-"""The name of the hash, iterations or N or cost, r, p, and the sizes of key and password. Password and salt follow."""
+"""The header: hash name, iterations (or N, or cost), r, p, key size and password size. Password and salt follow."""
 BASE_FUEL, BYTE_FUEL = 100_000, 20
 ITERATION_FUEL = {"sha1": 1_000, "sha224": 1_000, "sha256": 1_000, "sha384": 2_000, "sha512": 2_000}
-"""For each block of the key. A change of password hashes up to three times, and must fit the default fuel."""
+"""Fuel per iteration and key block. Changing a password hashes up to three times, and must fit the default fuel."""
 SCRYPT_FUEL = 1_500
-"""For each of N * r * p."""
+"""The fuel for scrypt is this value times N * r * p."""
 SCRYPT_BYTES_MAX = 129 * MIB
 BCRYPT_FUEL = 250_000
-"""For each of 2 ** cost rounds."""
+"""The fuel for each of bcrypt's 2 ** cost rounds."""
 _BCRYPT_COSTS, _BCRYPT_PASSWORD_BYTES_MAX = range(4, 32), 72
 _BCRYPT_SALT = re.compile(rb"[./A-Za-z0-9]{21}[.Oeu]")
 KEY_BYTES_MAX = 64 * KIB

@@ -27,7 +27,7 @@ class PiecesMade(frames.Frame, frozen=True):
 
 
 def find_piece(wanted: PieceWanted, pieces: Pieces) -> PieceFound:
-    """Return the member's answer to a request for a chunk. Raises WorldError if it lacks the chunk."""
+    """Return the response to a worker's request for a chunk. Raises WorldError if the member lacks the chunk."""
     if (found := pieces.get(wanted.piece)) is None:
         raise WorldError(
             f"chunk {wanted.piece.hex()[:16]} is missing on this machine, and the service needs it to read its files",
@@ -37,7 +37,7 @@ def find_piece(wanted: PieceWanted, pieces: Pieces) -> PieceFound:
 
 
 class AskedPieces:
-    """The `Pieces` of the parent, and the last ones that were used. New pieces go to the parent if it `keeps` them."""
+    """A worker's cached view of its parent's chunk store. New chunks are sent to the parent only if `keeps` is set."""
 
     def __init__(self, parent: ToParent, cache_bytes: int) -> None:
         self._parent = parent

@@ -1,8 +1,5 @@
-"""The cache of prepared releases: machine code, and for Python an image. It outlives the workers.
-
-An image holds the app's code and its environment, so it lies only in memory. One that was dropped is made again, and
-is then the same.
-"""
+"""The cache of prepared releases: machine code, and for Python a memory image. It outlives the workers. An image
+contains the app's code and environment, so it is never written to disk. An evicted one is rebuilt identically."""
 
 from __future__ import annotations
 
@@ -30,13 +27,13 @@ from quorate.products.services.runtime.fork_server import COMMAND
 from quorate.products.services.runtime.messages import module_branch, module_in, release_fault
 
 SMALL_MODULE_BYTES = 32 * KIB
-"""A worker compiles such a module sooner than a compiler process starts."""
+"""A worker compiles a module up to this size faster than a separate compiler process would start."""
 RELEASES_KEPT = 32
 IMAGE_BYTES_KEPT = 768 * MIB
 
 
 class PreparedApp:
-    """`verdict` is None until the release was tried. It then says why it does not start, or is empty."""
+    """A cached release. `verdict` is None until its first start, and then "" or the reason why it does not start."""
 
     def __init__(self) -> None:
         self.turn = asyncio.Lock()
@@ -50,7 +47,7 @@ class PreparedApp:
         return {name: number for files in self.files for name, number in files.descriptors.items()}
 
     def add_to_image(self, part: bytes) -> None:
-        """Zeros take no memory. Raises OSError."""
+        """Append a part to the image. All-zero parts become holes, which use no memory. Raises OSError."""
         image, at = self.descriptors[IMAGE], self.image_bytes
         self.image_bytes += len(part)
         os.ftruncate(image, self.image_bytes)
@@ -59,7 +56,7 @@ class PreparedApp:
 
 
 class AppStore:
-    """The prepared releases of one machine. Those that were unused for longest go first."""
+    """The prepared releases of one machine. The least recently used ones are evicted first."""
 
     def __init__(self, settings: PoolSettings, runtimes: RuntimeStore, artefacts: ArtefactStore | None) -> None:
         self.settings, self._runtimes = settings, runtimes
@@ -71,7 +68,7 @@ class AppStore:
     def lacks(self, release: Release) -> str:
         known = runtime_of(release.runtime or b"")
         if release.kind == "site" or release_fault(release):
-            return ""  # the trial says what is wrong with the release itself
+            return ""  # `trial` reports errors in the release itself
         if release.memory_bytes > (most := self.settings.memory_bytes_max):
             return (
                 f"the app requests {release.memory_bytes // MIB} MiB of memory, but this machine allows {most // MIB} "
@@ -91,7 +88,7 @@ class AppStore:
         self._apps.pop(release, None)
 
     async def gather(self, app: PreparedApp, release: Release, pieces: Pieces) -> str:
-        """Gives `app` its files, with an empty image. Returns why the release can never start. Raises WorldError."""
+        """Open `app`'s files, with an empty image. Return why it can never start, or "". Raises WorldError."""
         if fault := release_fault(release):
             return fault
         if lack := self.lacks(release):
@@ -116,7 +113,7 @@ class AppStore:
         return (await self._modules.files_of(Module(blob_digest(code), code), digest("app code", branch.piece)),)
 
     async def _runtime(self, known: PublishedRuntime) -> PreparedFiles:
-        """An app starts from the bare runtime. The image for scripts has libraries that few apps need."""
+        """Open a runtime's files, without the image for scripts, which has libraries that few apps need."""
         if known.name not in self._opened:
             store = self._runtimes.store(known.name)
             parts = {name: part for name, part in parts_of(known.runtime).items() if name != IMAGE}

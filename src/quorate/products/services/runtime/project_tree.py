@@ -1,7 +1,5 @@
-"""The files of a Python app of edition 2. `/app` is the folder of its project, with the state above the shipped files.
-
-`/state` is the same folder, but its listing leaves out what is only shipped. `/release` has the shipped files alone.
-"""
+"""The file system of a Python app of edition 2. `/app` is its project directory: the state on top of the release's
+files. `/state` is the same directory, but lists only what the app has written. `/release` has the release alone."""
 
 from __future__ import annotations
 
@@ -26,7 +24,7 @@ _INSTANCE = b"instance"
 _PLAIN_PATH = re.compile(rb"app/(\.?[^./][^/]{0,200})")
 _SQLITE_HEAD = b"SQLite format 3\0"
 _UNLISTED = (*CODE_FOLDERS, b".quorate-")
-"""The beginnings of names that the project does not have on its author's disk."""
+"""Name prefixes that are hidden from listings, because the project does not have them on its author's disk."""
 
 
 class ProjectTree(RequestTree):
@@ -44,7 +42,7 @@ class ProjectTree(RequestTree):
             if is_at_top or (start is self._state_view and path != b"."):
                 start = self.app
             return super().find(start, path, follow)
-        # SQLite asks for such paths several times in each statement.
+        # A fast path: SQLite looks up such paths several times in each statement.
         if (plain := _PLAIN_PATH.fullmatch(path)) and plain[1] != _INSTANCE:
             self._meter.pay(2 * NAME_FUEL)
             return PathEnd(self.app, plain[1], self.app.entries.get(plain[1]), False)
@@ -90,7 +88,7 @@ class ProjectTree(RequestTree):
         return AppState(*overlay.put_difference(self._reader.pieces, kept, {}))
 
     def conflicts(self) -> list[str]:
-        """Sentences for the owner about files of the release that the state hides. Raises GuestStopped."""
+        """Return warnings for the owner about files of the release that the state hides. Raises GuestStopped."""
         instance = self._reader.listing(self._reader.listing(self._shipped).get(_INSTANCE))
         at_top = (overlay.REPLACED.format(f"instance/{name.decode()}") for name in instance if self._is_at_top(name))
         found = chain(at_top, overlay.conflicts(self._reader, self._shipped, self._stored))
@@ -104,7 +102,7 @@ class ProjectTree(RequestTree):
         if folder == _INSTANCE and name:
             if self._is_at_top(name.partition(b"/")[0]):
                 return super().find(self.app, name, follow)
-            if _INSTANCE not in self.app.entries:  # apps of edition 1 did not have to make this folder
+            if _INSTANCE not in self.app.entries:  # apps of edition 1 did not have to create this directory
                 return super().find(self._new_instance, name, follow)
         elif folder == _INSTANCE and self._release.inherits_state and _INSTANCE not in self.app.entries:
             return super().find(self._new_instance, b".", follow)
@@ -114,14 +112,15 @@ class ProjectTree(RequestTree):
         return self._release.inherits_state and folder is self.app.entries.get(_INSTANCE, self._new_instance)
 
     def _is_at_top(self, name: bytes) -> bool:
-        """Edition 1 keeps the files of Flask's `instance/` at the top of the state. A service that has moved from it
-        goes on so, also with new files, which a rollback must find."""
+        """Return whether `instance/NAME` is stored at the top of the state, where edition 1 keeps Flask's instance
+        files. A service that was upgraded from edition 1 keeps that layout even for new files, so that a rollback finds
+        them."""
         if not self._release.inherits_state or name in (_INSTANCE, b".", b".."):
             return False
         listing = self._reader.listing
         stored, shipped = listing(self._stored), listing(self._shipped)
         if name not in stored:
-            name = name.removesuffix(b".lock")  # SQLite's lock lies beside its database
+            name = name.removesuffix(b".lock")  # SQLite's lock must be next to its database
         is_shipped = name in shipped or name in listing(shipped.get(_INSTANCE))
         if name in listing(stored.get(_INSTANCE)) or (is_shipped and overlay.is_code(name)):
             return False
@@ -136,7 +135,7 @@ class ProjectTree(RequestTree):
 
 
 def _locked_by(end: PathEnd) -> PieceFile | None:
-    """The file whose lock exists at `end`."""
+    """Return the locked file if `end` is an SQLite lock directory."""
     if type(end.inode) is not FolderInode or not end.name.endswith(b".lock"):
         return None
     file = end.folder.entries.get(end.name.removesuffix(b".lock"))
@@ -144,8 +143,8 @@ def _locked_by(end: PathEnd) -> PieceFile | None:
 
 
 def _can_be_shared(lock: PathEnd, file: PieceFile) -> bool:
-    """On WASI, SQLite has one kind of lock, so even two readers would exclude each other. Here they share it, and the
-    file takes no write meanwhile. A journal on disk forbids that: a reader would take it for the remains of a crash."""
+    """Return whether readers may share this lock, during which writes fail. On WASI, SQLite has only exclusive locks.
+    Sharing is unsafe while a journal exists, because a reader would take the journal for the remains of a crash."""
     name = lock.name.removesuffix(b".lock")
     has_journal = any(name + suffix in lock.folder.entries for suffix in (b"-journal", b"-wal"))
     return not has_journal and file.read(0, len(_SQLITE_HEAD)) == _SQLITE_HEAD

@@ -1,5 +1,5 @@
-"""Files and folders of a guest that lie in pieces. A request reads only the pieces that it looks at, and makes only
-those that it changes. What it pays follows from its own calls, and never from what a worker has in its cache."""
+"""A guest's files and directories, backed by chunks ("pieces"). A request reads only the chunks that it accesses, and
+stores only those that it changes. Its fuel depends only on its own calls, never on a worker's cache."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ from quorate.model.units import DIGEST_BYTES, Digest
 
 PIECE_FUEL = 200_000
 PIECES_KEPT = 64
-"""A piece costs this fuel when it is first changed, and when it is read and is not one of the last so many."""
+"""A chunk costs `PIECE_FUEL` on its first change, and on a read unless it is among the last `PIECES_KEPT` read."""
 _LOCKED = "the database is locked: one connection commits while another has unread rows or a transaction; end these"
 FIRST_NUMBER = 2**32
-"""Inodes from pieces are numbered from here, in the order in which the request finds them."""
+"""Inodes that are backed by chunks are numbered from here, in the order in which the request finds them."""
 
 
 class PieceReader:
-    """The pieces as one request sees them. No file may grow beyond `file_bytes_max`."""
+    """One request's metered access to the chunks. No file may grow beyond `file_bytes_max`."""
 
     def __init__(self, pieces: Pieces, meter: FuelMeter, file_bytes_max: int) -> None:
         self.pieces, self.meter, self.file_bytes_max = pieces, meter, file_bytes_max
-        self._recent: dict[Digest, bytes] = {}  # its order of eviction decides fuel, so no library may define it
+        self._recent: dict[Digest, bytes] = {}  # eviction order affects fuel, so no library cache is used
         self._numbers = count(FIRST_NUMBER)
         self._listings: dict[Digest, dict[bytes, FolderItem]] = {}
 
@@ -45,7 +45,7 @@ class PieceReader:
         return next(self._numbers)
 
     def listing(self, folder: FolderItem | None) -> dict[bytes, FolderItem]:
-        """The items by their names, or none if it is no folder. A request pays once for each listing."""
+        """Return a directory's items by name, or {} for anything else. A request pays once for each listing."""
         if folder is None or not folder.is_folder:
             return {}
         if (listing := self._listings.get(folder.piece)) is None:
@@ -66,7 +66,8 @@ class PieceReader:
         return data
 
     def inode(self, item: FolderItem, fixed: bool) -> Inode:
-        """Pieces hold no dates. A file has that of the request, so no browser keeps an old copy by its date."""
+        """Create an item's inode. Chunks store no times, so a file gets the request's time, which defeats stale
+        caches."""
         inode = PieceFolder(self, item) if item.is_folder else PieceFile(self, item.piece, item.size_bytes)
         inode.number = next(self._numbers)
         inode.fixed = fixed
@@ -79,7 +80,7 @@ _items = lru_cache(maxsize=16)(parse_listing)
 
 
 class PieceFolder(FolderInode):
-    """Reads its listing when the guest first looks into it."""
+    """A directory that loads its listing when the guest first accesses it."""
 
     def __init__(self, reader: PieceReader, item: FolderItem) -> None:
         super().__init__()
@@ -108,10 +109,11 @@ class PieceFolder(FolderInode):
 
 
 class PieceFile(FileInode):
-    """A changed block counts as memory. Any other byte comes from the pieces if it lies before `_kept`, or is zero."""
+    """A copy-on-write file. Changed blocks count as memory. Other bytes come from chunks up to `_kept`, then are
+    zero."""
 
     other_readers = 0
-    """For a database: how many connections hold its lock, beside the first."""
+    """For a database: the number of connections that hold its lock, in addition to the first."""
 
     def __init__(self, reader: PieceReader, piece: Digest | None = None, size: int = 0) -> None:
         self._reader, self._piece = reader, piece
@@ -159,11 +161,11 @@ class PieceFile(FileInode):
         self.size, self.modified_ns = size, meter.civil_ns
 
     def is_still(self, item: FolderItem) -> bool:
-        """Whether it was found with the content of `item`, and nothing was written since."""
+        """Return whether the file still has the content of `item`, with no write since it was loaded."""
         return self._piece == item.piece and not self._changed and self.size == self._kept == self._first_size
 
     def saved(self) -> Digest:
-        """Puts the new pieces, and returns the digest that `put_file` would give the content."""
+        """Store the new chunks, and return the digest that `put_file` would give the content."""
         if self._piece is not None and not self._changed and self.size == self._kept == self._first_size:
             return self._piece
         return self._saved(0, self.size, list(self._changed), {})
@@ -186,7 +188,7 @@ class PieceFile(FileInode):
         span = compute_child_bytes(size)
         end = start + size
         listed = bytearray()
-        # Children keep their digests up to `same`, unless a block under them has changed.
+        # Children before offset `same` keep their digests, unless a block under them has changed.
         same = end if end == self._kept == self._first_size else min(end, self._kept) // span * span
         if same > start:
             piece, first_size = self._under(start, span * LIST_PIECES)
@@ -203,7 +205,7 @@ class PieceFile(FileInode):
         return listed
 
     def _first(self, number: int, is_paid: bool) -> bytes:
-        """What is left of a block as the request found it."""
+        """Return the original content of a block, without any part that has been truncated."""
         start = number * DATA_BYTES
         if start >= self._kept:
             return b""
@@ -214,7 +216,8 @@ class PieceFile(FileInode):
         return data[: self._kept - start]
 
     def _under(self, offset: int, size_max: int) -> tuple[Digest, int]:
-        """The highest piece over `offset` with at most `size_max` bytes under it, and their number."""
+        """Return the topmost chunk that covers `offset` and spans at most `size_max` bytes, and the size that it
+        spans."""
         assert self._piece is not None
         piece, size = self._piece, self._first_size
         while size > size_max:

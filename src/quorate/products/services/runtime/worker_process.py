@@ -1,11 +1,11 @@
-"""The jailed process that runs one release. Its standard input is a socket to its parent, which has the pieces."""
+"""The jailed process that runs one release. Its standard input is a socket to its parent, which stores the chunks."""
 
 from __future__ import annotations
 
 import gc
 
 if __name__ == "__main__":
-    gc.disable()  # while it loads
+    gc.disable()  # to speed up the imports
 
 import encodings.latin_1  # noqa: F401 - nothing can be imported inside the jail
 from functools import partial
@@ -27,9 +27,9 @@ from quorate.products.services.runtime.piece_exchange import AskedPieces
 
 CACHE_BYTES = 32 * MIB
 HOST_BYTES = 192 * MIB + SCRYPT_BYTES_MAX
-"""What a worker may take beside the memory of its guest."""
+"""The memory that a worker may use in addition to the memory of its guest."""
 BODY_COPIES = 6
-"""A worker holds up to so many copies of a large body on its way to or from the guest."""
+"""The most copies of a large body that a worker holds while passing it to or from the guest."""
 
 
 def _make_image(parent: ToParent, machine: AppMachine) -> None:

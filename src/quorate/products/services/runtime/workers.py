@@ -1,5 +1,4 @@
-"""Runs the requests of a service in jailed workers: one for its messages, and one for its reads
-(docs/adr/services.md)."""
+"""Runs a service's requests in jailed workers: one for its messages, and one for its reads (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -37,20 +36,20 @@ DIED = "the worker of the app died or ran out of time, twice"
 FIRST_CALL = AppCall(
     WebRequest("GET", OWN_PATHS + "warm", (WebHeader("host", "localhost"),), b""), "visitor", 0, 0, b"", is_read=True
 )
-"""A WASI program starts if it gives this request any reply."""
+"""A probe request. A WASI program counts as started if it gives any reply to it."""
 
 
 def wall_s_for(fuel: int, settings: PoolSettings) -> float:
-    """Fuel ends a request long before this, unless the machine has all but stopped."""
+    """Return the wall-clock timeout of a call. Fuel runs out long before it, unless the machine has nearly stopped."""
     return settings.start_s + fuel / SLOWEST_FUEL_PER_S
 
 
 class AppWorkerGone(Exception):
-    """The process has died, has run out of time, or has said something wrong."""
+    """The worker process has died, timed out, or sent an invalid message."""
 
 
 class AppWorker:
-    """One process for one release. It is started when it is needed. Whoever talks to it holds its `turn`."""
+    """One process for one release, started on demand. Callers must hold the lock `turn` while they use it."""
 
     def __init__(self, release: Release, settings: PoolSettings, forker: ForkServer) -> None:
         self.turn = asyncio.Lock()
@@ -63,7 +62,7 @@ class AppWorker:
         self.pid = 0
 
     async def start(self, app: PreparedApp) -> None:
-        """Raises WorldError."""
+        """Fork the process, and wait until it is jailed and ready. Raises WorldError."""
         settings, files = self._settings, app.descriptors
         self._require_open()
         try:
@@ -83,7 +82,7 @@ class AppWorker:
         self._require_open()
 
     async def make_image(self, app: PreparedApp, pieces: Pieces) -> str:
-        """Why the app does not start, or an empty text."""
+        """Create the app's memory image. Return why the app does not start, or ""."""
         self._channel.send(messages.MakeAppImage())
         while True:
             answer = await self._answer(messages.AppImagePart | messages.AppImageMade, pieces, 2 * messages.START_FUEL)
@@ -100,7 +99,7 @@ class AppWorker:
     async def run(
         self, state: AppState, calls: Sequence[AppCall], pieces: Pieces, ends: list[AppEnd]
     ) -> messages.AppCallEnded:
-        """Appends to `ends` as the calls end, and returns the last answer."""
+        """Run the calls, appending each result to `ends` as it arrives. Return the worker's last message."""
         self._channel.send(messages.RunAppCalls(state, tuple(calls)))
         for call in calls:
             fuel = messages.TAKEOVER_FUEL if call.is_start else self._release.fuel
@@ -117,7 +116,7 @@ class AppWorker:
         self._undo.close()
 
     async def close(self) -> None:
-        """Ends it for good, also during a call."""
+        """Stop the worker permanently, even during a call."""
         self._is_closed = True
         if self.pid:
             kill(self._process)
@@ -125,14 +124,14 @@ class AppWorker:
             self.end()
 
     def _require_open(self) -> None:
-        """A worker that was ended on purpose must not count as a failure of the app."""
+        """Raise WorldError if the worker was stopped on purpose, which must not count as a failure of the app."""
         if self._is_closed:
             raise WorldError(
                 "the service's worker processes were stopped while a request still needed them", field="service"
             )
 
     async def _answer(self, kind: Any, pieces: Pieces | None, fuel: int) -> Any:
-        """The next answer. Meanwhile it gives and takes pieces. Raises AppWorkerGone, and WorldError."""
+        """Return the next message of type `kind`, exchanging chunks meanwhile. Raises AppWorkerGone or WorldError."""
         try:
             async with asyncio.timeout(wall_s_for(fuel, self._settings)):
                 while not isinstance(answer := await self._next(), kind):
@@ -161,13 +160,13 @@ class AppWorker:
 
 
 class JailedApps:
-    """An `AppRunner`. Each release has workers of its own, so the trial of a new one does not hold up the old one. A
-    worker ends after `settings.idle_s` without a call. A runner that `is_alone` on its store also ends the forker."""
+    """The WebAssembly `AppRunner`. Each release has its own workers, so a new one's trial does not block the old one.
+    Workers stop after `settings.idle_s` without a call. With `is_alone`, `close` also stops the store's fork server."""
 
     def __init__(self, store: AppStore, is_alone: bool = False) -> None:
         self._store, self._is_alone = store, is_alone
         self.workers: dict[tuple[Release, bool], AppWorker] = {}
-        """By their release, and by whether they serve reads."""
+        """The workers by release, and by whether they serve reads."""
 
     def lacks(self, release: Release) -> str:
         return self._store.lacks(release)
@@ -181,7 +180,7 @@ class JailedApps:
         ends = list[AppEnd]()
         if app.verdict:
             refusal = sentence(500, f"{IMPORT_FAILED}{app.verdict}")
-            # Members try a release before its start, so only the owner's machine gets this log.
+            # Members run `trial` before they start a release, so only the owner's machine gets this log.
             return [AppEnd(refusal, state, log=app.import_log if call.is_start else b"") for call in calls]
         died_at = -1
         async with self._worker(release, is_read) as worker:
@@ -200,7 +199,7 @@ class JailedApps:
         return ends
 
     async def close(self) -> None:
-        """Calls that are under way raise WorldError."""
+        """Stop all workers. Calls that are in progress raise WorldError."""
         await asyncio.gather(*[self._taken(key).close() for key in list(self.workers)])
         if self._is_alone:
             self._store.forker.close()
@@ -215,14 +214,14 @@ class JailedApps:
                     except AppWorkerGone:
                         app.verdict = verdict_if_gone
         if app.verdict == DIED:
-            self._store.forget(release)  # the machine may be the cause
+            self._store.forget(release)  # do not cache this, as the machine may be the cause
         return app
 
     async def _verdict(self, app: PreparedApp, release: Release, pieces: Pieces, is_read: bool) -> str:
         if fault := await self._store.gather(app, release, pieces):
             return fault
         async with self._worker(release, is_read) as worker:
-            worker.end()  # one that is left has the files of an earlier preparation
+            worker.end()  # a running worker would have the files of an earlier preparation
             await worker.start(app)
             if release.kind == "python":
                 fault = await worker.make_image(app, pieces)
@@ -236,7 +235,7 @@ class JailedApps:
 
     @contextlib.asynccontextmanager
     async def _worker(self, release: Release, is_read: bool) -> AsyncIterator[AppWorker]:
-        """A worker that is interrupted is ended, because its answers would reach the next caller."""
+        """Lock and yield a worker. If interrupted, stop it, or its responses would reach the next caller."""
         key = (release, is_read)
         settings = self._store.settings
         if (worker := self.workers.get(key)) is None:
@@ -267,7 +266,7 @@ class JailedApps:
 
 
 class EditionRunner:
-    """An `AppRunner` that hands each release to the runner of its edition."""
+    """An `AppRunner` that delegates each release to the runner of its edition."""
 
     def __init__(self, wasm: JailedApps, native: NativeApps) -> None:
         self.wasm = wasm
@@ -296,8 +295,7 @@ def app_runners(
     scripts: NativeScripts | None = None,
     residents: ResidentMemory | None = None,
 ) -> Callable[[PackageSupply], AppRunner]:
-    """Makes a runner for each service of one event loop. They share machine code, images and packages.
-
+    """Return a factory of runners for the services of one event loop, which share machine code, images and packages.
     `scripts` is the provider's native engine, and `residents` counts the memory of its native apps.
     """
     store = AppStore(settings, runtimes, artefacts)
@@ -306,7 +304,7 @@ def app_runners(
 
 
 def local_runner() -> AppRunner:
-    """For a command without a node. Machine code is kept in the user's cache, if that can be written."""
+    """Return a runner for use without a node. It caches machine code in the user's cache directory, if writable."""
     folder = locate_user_store("apps")
     artefacts = None
     with contextlib.suppress(OSError, WorldError):

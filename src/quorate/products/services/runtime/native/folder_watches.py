@@ -1,7 +1,5 @@
-"""The record of what a directory in the jail contains, and the kernel's notices of where that is outdated (inotify(7)).
-
-A notice only says where to look. A program that hides a write from it changes what its own later requests see, and so
-only splits its own vote.
+"""Records what the directories in a jail contain, and uses inotify(7) events ("notices") to find outdated records.
+An app that hides a write from inotify only makes its own member's result differ from those of the others.
 """
 
 from __future__ import annotations
@@ -24,13 +22,13 @@ _WATCH_REMOVED = 0x8000
 _EVENT = struct.Struct("iIII")
 _READ_BYTES = 64 * KIB
 WATCHES_MAX = 2_048
-"""The kernel limits the watches of a user, whom all jails and other programs share."""
+"""The most watches per jail. The kernel limits watches per user, and all jails and other programs share that limit."""
 TOUCHED = 0
-"""Stands for the mode of an entry whose mode, times and attributes the app may have set."""
+"""The placeholder mode of an entry whose mode, times and attributes the app may have changed."""
 
 
 class FileRecord(NamedTuple):
-    """A regular file. `blocks` has the digests of its data chunks, and `unsaved` the places of the new ones."""
+    """A regular file. `blocks` has the digests of its data chunks, and `unsaved` the indexes of the new ones."""
 
     piece: Digest
     size_bytes: int
@@ -42,14 +40,14 @@ class FileRecord(NamedTuple):
 
 
 class RefusedEntry(NamedTuple):
-    """Something that no state can contain, with the reply to the request that has made it."""
+    """An entry that a state cannot contain, with the error reply for the request that created it."""
 
     why: str
     status: int = 500
 
 
 class FolderRecord:
-    """A directory. `source` names what it was last made equal to, and is None once anything below it has changed."""
+    """A directory. `source` identifies the tree that it was last synchronized with, or is None after any change."""
 
     def __init__(self, parent: FolderRecord | None, name: str, inode: int) -> None:
         self.parent = parent
@@ -60,25 +58,26 @@ class FolderRecord:
         self.mode = TOUCHED
         self.source: object = None
         self.notices: dict[str, int] = {}
-        """The kinds of notices for each name. The empty name is the directory itself, and 0 leads to a deeper one."""
+        """The event mask for each name. "" is the directory itself, and a mask of 0 means an event further down."""
         self.is_unknown = True
         """Whether every entry must be read again."""
 
     def note(self, name: str, kinds: int) -> None:
-        """Record a notice about the entry `name`, and the way to it from the top directory."""
+        """Record an event for the entry `name`, and mark the path to it from the top directory."""
         self.notices[name] = self.notices.get(name, 0) | kinds
         if self.parent is not None:
             self.parent.note(self.name, 0)
 
     def forget_source(self) -> None:
-        """Record that this directory, and so each one above it, has changed."""
+        """Mark this directory and all its ancestors as changed."""
         self.source = None
         if self.parent is not None:
             self.parent.forget_source()
 
 
 class FolderWatches:
-    """The watches of one jail. A directory that gets none, at a limit, is read again for each call."""
+    """The inotify watches of one jail. A directory that cannot be watched, due to a limit, is rescanned for each
+    call."""
 
     def __init__(self) -> None:
         self._folders: dict[int, FolderRecord] = {}
@@ -100,7 +99,7 @@ class FolderWatches:
             self._unwatched.append(folder)
 
     def collect(self) -> None:
-        """Enter the waiting notices into the records of their directories."""
+        """Add the pending events to the records of their directories."""
         self._unwatched = list(filter(_is_attached, self._unwatched))
         unknown = list(self._unwatched)
         for watch, kinds, name in self._read():
@@ -113,12 +112,12 @@ class FolderWatches:
             folder.note("", ATTRIBUTES)
 
     def discard(self) -> None:
-        """Drop the waiting notices, which the supervisor's own writes have caused."""
+        """Drop the pending events, which the supervisor's own writes have caused."""
         for _ in self._read():
             pass
 
     def _read(self) -> Iterator[tuple[int, int, str]]:
-        """Yield the watch, the kinds and the name of each waiting notice."""
+        """Yield the watch descriptor, the mask and the name of each pending event."""
         while self._notices >= 0:
             try:
                 data = os.read(self._notices, _READ_BYTES)

@@ -1,4 +1,4 @@
-"""The files of the harness, which travel with each native app."""
+"""The files of the harness: the code that is uploaded with each native app and calls the app."""
 
 from __future__ import annotations
 
@@ -7,12 +7,11 @@ from pathlib import Path
 from quorate.products.services import guest
 
 UNSHARED_MODULES = ("bcrypt", "harness", "host_calls")
-"""These modules of edition 2 need its host. The native harness imports the others, but installs no stand-in."""
+"""The modules of `guest/` that need edition 2's WebAssembly host. The native harness shares all the others."""
 
 
 def native_harness_files() -> dict[str, bytes]:
-    """Return the files by their paths in the package `_quorate_app`. It mirrors the source tree, so that relative
-    imports hold in both."""
+    """Return the files by path in the package `_quorate_app`, which mirrors the source tree for relative imports."""
     files = dict.fromkeys(
         ("__init__.py", "guest/__init__.py", "runtime/__init__.py", "runtime/native/__init__.py"), b""
     )

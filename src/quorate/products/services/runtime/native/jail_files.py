@@ -1,4 +1,4 @@
-"""All files that a native app can change: its project, what it sends, its temporary files, and those of a call."""
+"""All files that a native app can change: its project, `/out`, its temporary files, and the files in `/call`."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from quorate.products.services.runtime.native.state_layers import CallFailed, La
 
 PROJECT = "/app"
 PINS = ".pins"
-"""The shim's own file in /dev/shm. The harness resets it for each fork."""
+"""The determinism shim's own file in /dev/shm. The harness resets it for each fork."""
 _FIXED_FOLDERS = ("/", "/etc", "/call")
 _SENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
 class JailFiles:
-    """Make it in a supervisor that has entered its namespaces."""
+    """The writable directories of one jail. Create it in the supervisor, after that has entered its namespaces."""
 
     def __init__(self, setup: NativeSetup, pieces: Pieces) -> None:
         self._setup = setup
@@ -69,12 +69,12 @@ class JailFiles:
         write_at(self._call_files[name], content, 0)
 
     def read_reply(self, size_bytes_max: int) -> bytes:
-        """Return the beginning of what the harness has answered."""
+        """Return up to `size_bytes_max` bytes of the harness's reply."""
         file = self._call_files["reply"]
         return os.pread(file, min(size_bytes_max, os.fstat(file).st_size), 0)
 
     def restore(self, state: Digest, shows_release: bool = False) -> None:
-        """Give the project this state, and all other directories what they had after the import."""
+        """Reset the project to this state, and all other directories to their content after the import."""
         for path, layers in self._own_layers.items():
             self._folders[path].move(self._own_pieces, layers)
         self._release.move(self._pieces, Layers(self._setup.files, is_code=True) if shows_release else Layers())
@@ -83,7 +83,7 @@ class JailFiles:
         self._watches.discard()
 
     def scan(self) -> None:
-        """Find out what the app has changed. Its processes must be dead or stopped."""
+        """Detect what the app has changed. Its processes must be dead or stopped."""
         self._watches.collect()
         for path in self._mapped_paths:
             if found := self._split_path(path):
@@ -92,7 +92,7 @@ class JailFiles:
             folder.scan()
 
     def adopt_template(self, state: Digest, open_paths: Collection[str], mapped_paths: Collection[str]) -> None:
-        """Keep the temporary files of an import, and undo its writes to the project, which the start has made once."""
+        """Keep the temporary files of a template's import. Undo its project writes, which the first start has saved."""
         self._mapped_paths = mapped_paths
         self.scan()
         if self.is_spoiled:
@@ -113,7 +113,7 @@ class JailFiles:
         return all(self._find_inode(path) == inode for path, inode in self._open_inodes.items())
 
     def forget_template(self) -> None:
-        """Take note that all processes of the jail are dead."""
+        """Discard the record of the template process, after all processes of the jail have died."""
         self.scan()
         self._project.is_spoiled |= self.is_spoiled
         self._clear_template()
@@ -127,7 +127,7 @@ class JailFiles:
             return state, size_bytes
         draft = StateDraft(self._pieces)
         after, after_bytes = draft.put_difference(self._project.root, layers)
-        if after_bytes > max(self._setup.state_bytes, size_bytes):  # a state above a lowered limit may still shrink
+        if after_bytes > max(self._setup.state_bytes, size_bytes):  # a state above a lowered limit must not grow
             raise CallFailed(f"the state is full: it may have {self._setup.state_bytes:,} bytes", 507)
         if is_kept and after != state:
             self._project.save(draft, self._pieces)
@@ -157,7 +157,7 @@ class JailFiles:
             folder.release_files()
 
     def _split_path(self, path: str) -> tuple[LiveFolder, str] | None:
-        """Return the directory that has this path of the jail, and the path inside it."""
+        """Return the tracked directory that contains this path of the jail, and the path relative to it."""
         tops = (top for top in self._folders if path.startswith(top + "/"))
         return next(((self._folders[top], path[len(top) + 1 :]) for top in tops), None)
 
@@ -168,5 +168,5 @@ class JailFiles:
 
 
 def _read_fixed_times() -> list[int]:
-    """The app owns these directories, so it can make them writable. That changes these times."""
+    """Return the fixed directories' ctimes. The app owns them and could make them writable, which changes the ctime."""
     return [os.lstat(f"{scratch.TREE}{path}").st_ctime_ns for path in _FIXED_FOLDERS]
