@@ -89,18 +89,18 @@ class AppStore:
 
     async def gather(self, app: PreparedApp, release: Release, pieces: Pieces) -> str:
         """Open `app`'s files, with an empty image. Return why it can never start, or "". Raises WorldError."""
-        if fault := release_fault(release):
-            return fault
+        if error := release_fault(release):
+            return error
         if lack := self.lacks(release):
             raise WorldError(lack, field="service")
         try:
             app.files, app.image_bytes = await self._files(release, pieces), 0
-        except (UnknownBlob, OSError, CompileFailed) as fault:
-            if isinstance(fault, CompileFailed) and fault.is_lasting:
-                return str(fault)
-            raise WorldError(f"the app cannot be prepared now: {fault}", field="service") from None
-        except (UserError, MalformedBytes) as fault:
-            return f"the program cannot be used: {fault}"
+        except (UnknownBlob, OSError, CompileFailed) as error:
+            if isinstance(error, CompileFailed) and error.is_lasting:
+                return str(error)
+            raise WorldError(f"the app cannot be prepared now: {error}", field="service") from None
+        except (UserError, MalformedBytes) as error:
+            return f"the program cannot be used: {error}"
         return ""
 
     async def _files(self, release: Release, pieces: Pieces) -> tuple[PreparedFiles, ...]:

@@ -92,10 +92,10 @@ class ProjectTree(RequestTree):
         instance = self._reader.listing(self._reader.listing(self._shipped).get(_INSTANCE))
         at_top = (overlay.REPLACED.format(f"instance/{name.decode()}") for name in instance if self._is_at_top(name))
         found = chain(at_top, overlay.conflicts(self._reader, self._shipped, self._stored))
-        told = list(islice(found, CONFLICTS_TOLD))
+        warnings = list(islice(found, CONFLICTS_TOLD))
         if more := sum(1 for _ in found):
-            told.append(f"state and release differ at {more:,} more paths")
-        return told
+            warnings.append(f"state and release differ at {more:,} more paths")
+        return warnings
 
     def _find_in_project(self, path: bytes, inner: bytes, follow: bool) -> PathEnd:
         folder, _, name = inner.partition(b"/")

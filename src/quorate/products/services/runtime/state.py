@@ -125,7 +125,7 @@ class PieceFile(FileInode):
         while offset < end:
             number, at = divmod(offset, DATA_BYTES)
             size = min(DATA_BYTES - at, end - offset)
-            block = self._changed[number] if number in self._changed else self._first(number, is_paid=True)
+            block = self._changed[number] if number in self._changed else self._read_original(number, is_paid=True)
             parts.append(block[at : at + size].ljust(size, b"\0"))
             offset += size
         return b"".join(parts)
@@ -138,7 +138,7 @@ class PieceFile(FileInode):
             size = min(DATA_BYTES - at, len(rest))
             if (block := self._changed.get(number)) is None:
                 meter.pay(PIECE_FUEL)
-                block = self._changed[number] = bytearray(self._first(number, is_paid=True))
+                block = self._changed[number] = bytearray(self._read_original(number, is_paid=True))
                 self.hold(meter, self.held_bytes + len(block))
             if (more := at + size - len(block)) > 0:
                 self.hold(meter, self.held_bytes + more)
@@ -176,7 +176,7 @@ class PieceFile(FileInode):
             return holes[size]
         if size <= DATA_BYTES:
             number = start // DATA_BYTES
-            block = self._changed[number] if number in self._changed else self._first(number, is_paid=False)
+            block = self._changed[number] if number in self._changed else self._read_original(number, is_paid=False)
             piece = self._reader.pieces.put(DATA + block.ljust(size, b"\0"))
         else:
             piece = self._reader.pieces.put(LIST + self._saved_list(start, size, changed, holes))
@@ -191,40 +191,40 @@ class PieceFile(FileInode):
         # Children before offset `same` keep their digests, unless a block under them has changed.
         same = end if end == self._kept == self._first_size else min(end, self._kept) // span * span
         if same > start:
-            piece, first_size = self._under(start, span * LIST_PIECES)
+            piece, first_size = self._find_chunk(start, span * LIST_PIECES)
             listed += self._list(piece, first_size) if first_size > span else piece
         kept = max(0, -((start - same) // span))
         del listed[kept * DIGEST_BYTES :]
-        due: dict[int, list[int]] = {place: [] for place in range(kept, -(-size // span))}
+        dirty: dict[int, list[int]] = {index: [] for index in range(kept, -(-size // span))}
         for number in changed:
-            due.setdefault((number * DATA_BYTES - start) // span, []).append(number)
-        for place, numbers in sorted(due.items()):
-            at = start + place * span
+            dirty.setdefault((number * DATA_BYTES - start) // span, []).append(number)
+        for index, numbers in sorted(dirty.items()):
+            at = start + index * span
             child = self._saved(at, min(span, end - at), numbers, holes)
-            listed[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES] = child
+            listed[index * DIGEST_BYTES : (index + 1) * DIGEST_BYTES] = child
         return listed
 
-    def _first(self, number: int, is_paid: bool) -> bytes:
+    def _read_original(self, number: int, is_paid: bool) -> bytes:
         """Return the original content of a block, without any part that has been truncated."""
         start = number * DATA_BYTES
         if start >= self._kept:
             return b""
-        piece, size = self._under(start, DATA_BYTES)
+        piece, size = self._find_chunk(start, DATA_BYTES)
         data = self._reader.data(piece) if is_paid else read_chunk(self._reader.pieces, piece, DATA)
         if len(data) != size:
             raise MalformedBytes("a stored data chunk of the service does not fit the size of its file", field="piece")
         return data[: self._kept - start]
 
-    def _under(self, offset: int, size_max: int) -> tuple[Digest, int]:
+    def _find_chunk(self, offset: int, size_max: int) -> tuple[Digest, int]:
         """Return the topmost chunk that covers `offset` and spans at most `size_max` bytes, and the size that it
         spans."""
         assert self._piece is not None
         piece, size = self._piece, self._first_size
         while size > size_max:
             span = compute_child_bytes(size)
-            place, offset = divmod(offset, span)
-            piece = Digest(self._list(piece, size)[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES])
-            size = min(span, size - place * span)
+            index, offset = divmod(offset, span)
+            piece = Digest(self._list(piece, size)[index * DIGEST_BYTES : (index + 1) * DIGEST_BYTES])
+            size = min(span, size - index * span)
         return piece, size
 
     def _list(self, piece: Digest, size: int) -> bytes:

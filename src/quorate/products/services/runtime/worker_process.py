@@ -36,8 +36,8 @@ def _make_image(parent: ToParent, machine: AppMachine) -> None:
     try:
         for part in machine.image_parts():
             parent.send(messages.AppImagePart(part))
-    except AppFailed as fault:
-        return parent.send(messages.AppImageMade(fault.why, machine.read_log()))
+    except AppFailed as error:
+        return parent.send(messages.AppImageMade(error.why, machine.read_log()))
     return parent.send(messages.AppImageMade(""))
 
 
@@ -63,8 +63,8 @@ def _serve(forker: int, files: list[int], parent: ToParent) -> None:
         host_bytes = HOST_BYTES + BODY_COPIES * setup.release.upload_bytes
         limits = WarmWorkerSetup(forker, setup.release.memory_bytes + host_bytes, setup.niceness)
         parent.send(frames.WorkerReady(locked_in(limits), "", ""))
-    except (QuorateError, OSError, ValueError) as fault:
-        return parent.send(frames.Unfit(str(fault)))
+    except (QuorateError, OSError, ValueError) as error:
+        return parent.send(frames.Unfit(str(error)))
     while True:
         order = parent.read()
         if isinstance(order, messages.MakeAppImage):

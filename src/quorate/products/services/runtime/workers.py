@@ -74,8 +74,8 @@ class AppWorker:
                 self.pid, self._process = await forked_process(self._channel, self._undo)
             self._channel.send(messages.AppSetup(self._release, tuple(files), settings.niceness))
             ready = await self._answer(frames.WorkerReady | frames.Unfit, None, 0)
-        except (OSError, AppWorkerGone) as fault:
-            raise WorldError(f"a worker for the app failed to start: {fault}", field="service") from None
+        except (OSError, AppWorkerGone) as error:
+            raise WorldError(f"a worker for the app failed to start: {error}", field="service") from None
         if isinstance(ready, frames.Unfit):
             raise UnsupportedMachine(ready.message, field="service")
         worker_jail.require(ready.layers, settings.minimum)
@@ -93,8 +93,8 @@ class AppWorker:
                 raise AppWorkerGone("the app's memory image is larger than its memory limit")
             try:
                 app.add_to_image(answer.data)
-            except OSError as fault:
-                raise WorldError(f"the memory image of the app cannot be stored: {fault}", field="service") from None
+            except OSError as error:
+                raise WorldError(f"the memory image of the app cannot be stored: {error}", field="service") from None
 
     async def run(
         self, state: AppState, calls: Sequence[AppCall], pieces: Pieces, ends: list[AppEnd]
@@ -142,14 +142,14 @@ class AppWorker:
             self._exchange(PiecesMade(answer.pieces), pieces)
         return answer
 
-    def _exchange(self, said: object, pieces: Pieces | None) -> None:
-        if pieces is None or not isinstance(said, PiecesMade | PieceWanted):
+    def _exchange(self, message: object, pieces: Pieces | None) -> None:
+        if pieces is None or not isinstance(message, PiecesMade | PieceWanted):
             raise AppWorkerGone("the app's worker process sent an unexpected message")
-        if isinstance(said, PiecesMade):
-            for piece in said.pieces:
+        if isinstance(message, PiecesMade):
+            for piece in message.pieces:
                 pieces.put(piece)
         else:
-            self._channel.send(find_piece(said, pieces))
+            self._channel.send(find_piece(message, pieces))
 
     async def _next(self) -> Any:
         try:
@@ -172,11 +172,11 @@ class JailedApps:
         return self._store.lacks(release)
 
     async def trial(self, release: Release, pieces: Pieces) -> str:
-        return "" if release.kind == "site" else (await self._tried(release, pieces)).verdict or ""
+        return "" if release.kind == "site" else (await self._prepare(release, pieces)).verdict or ""
 
     async def run(self, release: Release, state: AppState, calls: Sequence[AppCall], pieces: Pieces) -> list[AppEnd]:
         is_read = all(call.is_read for call in calls)
-        app = await self._tried(release, pieces, is_read)
+        app = await self._prepare(release, pieces, is_read)
         ends = list[AppEnd]()
         if app.verdict:
             refusal = sentence(500, f"{IMPORT_FAILED}{app.verdict}")
@@ -204,7 +204,7 @@ class JailedApps:
         if self._is_alone:
             self._store.forker.close()
 
-    async def _tried(self, release: Release, pieces: Pieces, is_read: bool = False) -> PreparedApp:
+    async def _prepare(self, release: Release, pieces: Pieces, is_read: bool = False) -> PreparedApp:
         app = self._store.app(release)
         async with app.turn:
             for verdict_if_gone in (None, DIED):
@@ -218,20 +218,20 @@ class JailedApps:
         return app
 
     async def _verdict(self, app: PreparedApp, release: Release, pieces: Pieces, is_read: bool) -> str:
-        if fault := await self._store.gather(app, release, pieces):
-            return fault
+        if failure := await self._store.gather(app, release, pieces):
+            return failure
         async with self._worker(release, is_read) as worker:
             worker.end()  # a running worker would have the files of an earlier preparation
             await worker.start(app)
             if release.kind == "python":
-                fault = await worker.make_image(app, pieces)
+                failure = await worker.make_image(app, pieces)
             else:
                 end = await worker.run(AppState(EMPTY_FOLDER, 0), [FIRST_CALL], pieces, [])
-                said = end.log.decode(errors="replace").splitlines()[:-1]
-                fault = end.failure and end.failure + "".join(f" (it said {line[:160]!a})" for line in said[:1])
-            if fault:
+                lines = end.log.decode(errors="replace").splitlines()[:-1]
+                failure = end.failure and end.failure + "".join(f" (it said {line[:160]!a})" for line in lines[:1])
+            if failure:
                 worker.end()
-            return fault
+            return failure
 
     @contextlib.asynccontextmanager
     async def _worker(self, release: Release, is_read: bool) -> AsyncIterator[AppWorker]:
