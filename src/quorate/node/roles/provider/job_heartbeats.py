@@ -1,4 +1,4 @@
-"""Job heartbeats: the progress and the live log of long jobs, for their requesters' nodes (docs/adr/jobs.md)."""
+"""Sends the progress and live log of long jobs to their requesters' nodes, as `Pulse` heartbeats (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ from quorate.node.node import Node
 from quorate.privacy.tiers import tier_of
 
 AGE_MS_MIN = PULSE_MS // 2
-"""A job that is done sooner has no pulse."""
+"""A job that finishes sooner than this sends no heartbeat."""
 MUTE_AFTER_MS, MUTE_BEATS = 10_000, 5
-"""While a guest has neither output nor progress after this time, only one pulse in so many is sent."""
+"""If a guest has neither output nor progress after `MUTE_AFTER_MS`, only one heartbeat in `MUTE_BEATS` is sent."""
 PULSES_MAX = 32
-"""Only so many of the oldest leases have a pulse. The others wait in the queue behind them."""
+"""Only this many of the oldest leases (a provider's jobs) send heartbeats. The others are queued behind them."""
 UNPAID_MS_MAX = HOUR_MS
 RUN_MS_MAX = UNPAID_MS_MAX // 3
-"""One run counts for no more. Whoever gives up a long run still gets the log of the next try."""
+"""The most unpaid time that one run can add, so that a user who cancels one long run still sees the next run's log."""
 ACCOUNTS_MAX = 4_096
 
 
 class UnpaidWork:
-    """Counts the work whose live log an account could read, and for which it then paid only attempt fees
-    (docs/adr/jobs.md). Processor time for each account, in memory. It is forgotten a day after the account's last
-    unpaid run. From protocol 10 on, that is work outside an open escrow, or for a job that others have finished."""
+    """Tracks each account's unpaid processor time: runs whose live log it could read, but for which it paid only
+    attempt fees (docs/adr/jobs.md). Totals are in memory, and expire a day after the last unpaid run. From protocol 10
+    on, this arises only for work outside an open escrow, or for a job that other providers have finished."""
 
     def __init__(self) -> None:
         self._owed: dict[NodeId, tuple[int, int]] = {}
@@ -58,7 +58,7 @@ class UnpaidWork:
 
 
 class JobHeartbeats:
-    """`leases` are those under way, the oldest first. `glimpse` looks at the guest of one."""
+    """Sends heartbeats and logs. `leases` are the active jobs, oldest first, and `glimpse` samples a job's guest."""
 
     def __init__(
         self,
@@ -76,22 +76,22 @@ class JobHeartbeats:
         self._may_ask: set[tuple[bytes, StreamName]] = set()
         self._unpaid = UnpaidWork()
         self._shown: dict[bytes, tuple[NodeId, int]] = {}
-        """Account and processor time of each lease that has shown a log or progress, and is not paid yet."""
+        """The account and processor time of each unpaid lease that has shown a log or progress."""
         self._counted = FIFOCache[bytes, tuple[NodeId, int]](ACCOUNTS_MAX)
-        """The same of leases that have ended. The ledger may still pay for their use."""
+        """The same for ended leases that were counted as unpaid. The ledger may still pay for them."""
 
     def wake(self) -> None:
-        """Call it when work begins."""
+        """Start the heartbeat timer. Call this when work on a job begins."""
         if not self._alarm.is_set:
             self._alarm.set(Millis(self._node.now() + PULSE_MS))
 
     def paid(self, state: LeaseState) -> None:
-        """Call it when a job is settled with an accepted result."""
+        """Credit a job's processor time to its account. Call this when the job is settled with an accepted result."""
         self._shown.pop(state.agreement_id, None)
         self._unpaid.make_up(state.job.core.requester, state.body.cpu_bucket_ms if state.body else 0)
 
     def use_settled(self, settlement: Settlement) -> None:
-        """Call it when a job is settled without an accepted result."""
+        """Handle a settlement without an accepted result. If it pays this provider, the run is no longer unpaid."""
         if any(paid.account == self._node.node_id and paid.reason == "price" for paid in settlement.payments):
             self._shown.pop(settlement.agreement, None)
             if counted := self._counted.pop(settlement.agreement, None):
@@ -115,7 +115,7 @@ class JobHeartbeats:
             shows = bool(pulse.progress or pulse.stdout_bytes or pulse.stderr_bytes)
             if shows or age_ms <= MUTE_AFTER_MS or self._beats % MUTE_BEATS == 0:
                 turn.send(state.node, pulse, after_save=False)
-            if shows and not (state.terms.channel and state.is_paid_by_use):  # a channel counts its own debts
+            if shows and not (state.terms.channel and state.is_paid_by_use):  # a channel tracks its own debts
                 self._shown[state.agreement_id] = state.job.core.requester, pulse.cpu_ms
             if shows:
                 self._may_ask.update((state.agreement_id, stream) for stream in STREAMS)
@@ -138,7 +138,7 @@ class JobHeartbeats:
         )
 
     def asked(self, message: Message, turn: Turn) -> None:
-        """Answers only the job's own node, and only once for each pulse and stream."""
+        """Send a part of the live log, only to the job's own node, and only once for each heartbeat and stream."""
         ask = decode(message.body, AskLog)
         state = self._leases.get(ask.agreement)
         if state is None or message.sender != state.node or (ask.agreement, ask.stream) not in self._may_ask:

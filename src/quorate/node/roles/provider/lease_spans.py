@@ -1,4 +1,4 @@
-"""Makes a span of each stage of a lease, below the provider's place in the trace of the job."""
+"""Records a tracing span for each stage of a provider's job (a *lease*), under the provider's span in the trace."""
 
 from __future__ import annotations
 
@@ -24,6 +24,6 @@ class LeaseSpans:
             span_key = own + f"{before.stage} {before.since_ms}".encode()
             span = Span(before.terms.job, span_key, own, before.stage, before.since_ms, self._node.now())
             turn.after.append(partial(telemetry.add, [span]))
-        # The brief of a new or refused lease may be anything.
+        # The job description of a new or refused lease is unvalidated.
         if state.stage not in ("new", "done") and not state.refusal and telemetry.traces(state.terms.job):
             turn.put(self._entered, key, state)

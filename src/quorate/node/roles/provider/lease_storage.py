@@ -1,7 +1,7 @@
-"""The storage of a provider's leases. It keeps everything for two days after the end, and the settlement for a year.
+"""Stores a provider's jobs (*leases*): everything for two days after the end, and the settlement for a year.
 
-A provider that has forgotten its claim must never run the job again, because a second commitment would cost its bond.
-The archived record prevents that. After its year, the agreement has long expired, and its assignment is refused.
+A provider that has deleted its claim must never run the job again, because a second commitment would cost its bond. The
+archived record prevents that. After a year the agreement has long expired, so its assignment is refused anyway.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from quorate.ports import Row
 
 def _needs(state: LeaseState) -> Needs:
     if state.refusal:
-        return Needs()  # its brief may be anything
+        return Needs()  # its job description is unvalidated
     brief = state.context
     later = filter(None, (state.commit, state.close, state.delivery_ack))
     statements = (state.assignment, brief.job, brief.agreement, *brief.escrow.checkpoints, *later)
@@ -56,16 +56,16 @@ LEASE: MachineKind[LeaseState, LeaseEvent, Effect] = MachineKind(
 
 
 def uncounted_rows(live: Mapping[bytes, LeaseState]) -> list[Row]:
-    """Runs that a clean stop of the node ends do not count as crashes of their jobs."""
+    """Return rows that undo the run count of running jobs, so that a clean shutdown does not count as their crash."""
     running = ((key, state) for key, state in live.items() if state.stage in ("running", "proving"))
     return [Row(LEASE.noun, key, pack(replace(state, runs=state.runs - 1))) for key, state in running]
 
 
 def lost_reveals(found: Obligations, live: Container[bytes], key: SealKey, now_ms: int) -> Iterator[ForceReveal]:
-    """The reveals that save the bonds of commitments whose leases are not among the `live` ones. A member that has
-    lost its store finds its openings on the ledger, where it has sealed them for itself."""
+    """Yield reveals for commitments whose leases are not in `live`, to save their bonds. A provider that has lost its
+    store recovers its openings from the ledger, where it posted them encrypted to itself."""
     for due in found.due:
-        is_time = now_ms > due.commit_by_ms  # an earlier vote could be copied
+        is_time = now_ms > due.commit_by_ms  # an earlier reveal could be copied by others
         if due.sealed_opening and is_time and due.agreement not in live:
             opening = decode(open_sealed_backup(key, due.sealed_opening, due.agreement), Opening)
             yield ForceReveal(opening.network, due.agreement, opening.round, opening, result=b"")

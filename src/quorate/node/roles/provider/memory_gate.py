@@ -1,12 +1,12 @@
 """Lets a provider run only as many guests at once as fit into its memory.
 
-A guest with an everyday limit starts at once, and counts with what it is seen to use. The use of WebAssembly is not
-seen, so only the slots bound such guests. A native script of the second edition also starts at once, because by default
-it may use all the memory of its provider and seldom does. Any other guest waits until its limit fits. If the guests
-outgrow the provider, the youngest large script is stopped, and starts again once its whole limit is free. Its result
-does not change by that, and the stopped run is not billed.
+A guest with a limit up to `EVERYDAY_BYTES` starts at once, and is counted by its measured use. WebAssembly's use is not
+measured, so only the slots bound such guests. A native script of the second edition also starts at once, as its default
+limit is all of the provider's memory, which it rarely needs. Any other guest waits until its limit fits. If memory runs
+out, the newest large script is evicted, and restarts once its whole limit is free. That does not change its result, and
+the evicted run is not billed.
 
-Native apps count with what they were last seen to hold. Idle ones are stopped before a job waits or is stopped.
+Native apps are counted by their last measured use. Idle ones are stopped before a job has to wait or is evicted.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ log = logging.getLogger("quorate.node")
 
 POLL_S = 0.1
 PASSING_S = 10.0
-"""After a guest has waited for so long, later ones that are not small can no longer keep it out."""
+"""After a guest has waited this long, later guests can no longer overtake it, unless they are small."""
 SMALL_BYTES = 128 * MIB
-"""A guest that uses no more is never stopped and keeps nobody out. The system's share of the memory covers it."""
+"""A guest that uses at most this is never evicted and blocks nobody. The memory reserved for the system covers it."""
 NO_MEMORY = "other jobs hold the memory that it needs; fix: try again later, or give a lower --memory-mib"
 
 
 @dataclass
 class _Guest:
-    """`stopped_at_bytes` is what a script used when it was last evicted. `admitted` becomes false if the guest is
-    cancelled while it waits."""
+    """A waiting or running task. `stopped_at_bytes` is its memory use when it was last evicted. `admitted` resolves to
+    False if it is cancelled while it waits."""
 
     task: Task
     arrived_s: float
@@ -58,11 +58,11 @@ class _Guest:
 
 
 _Load = list[tuple[_Guest, int]]
-"""Guests, each with the bytes that it counts with."""
+"""Guests, each with the bytes that are counted for it."""
 
 
 class MemoryGate:
-    """An `Engine` in front of `engine`, which has `slots` places each for scripts, containers and all other guests."""
+    """Wraps `engine` with memory admission. Scripts, containers and all other guests each have `slots` slots."""
 
     def __init__(self, engine: Engine, slots: int, memory_bytes: int) -> None:
         self._engine = engine
@@ -87,7 +87,7 @@ class MemoryGate:
         execution = await self._run_when_admitted(guest, task.memory_wait_ms)
         while guest.is_evicted and execution.status is RunStatus.CANCELLED:
             guest = _Guest(task, guest.arrived_s, guest.stopped_at_bytes)
-            # The job has started, so its run clock applies now, and a part of that must be left for the run.
+            # The job's time limit is already running, so wait for at most half of it.
             execution = await self._run_when_admitted(guest, task.memory_wait_ms and task.limits.run_ms // 2)
         return execution
 
@@ -118,7 +118,7 @@ class MemoryGate:
         await self._engine.close()
 
     async def _run_when_admitted(self, guest: _Guest, wait_ms: int) -> Execution:
-        """Raises QuotaReached if the guest is not admitted within `wait_ms`."""
+        """Wait for admission and run the guest. Raise QuotaReached if it is not admitted within `wait_ms`."""
         task_id = guest.task.id
         try:
             if guest.counts_by_use and not guest.stopped_at_bytes:
@@ -131,7 +131,7 @@ class MemoryGate:
                     await asyncio.wait([guest.admitted], timeout=wait_ms / 1000 or None)
                 if not guest.admitted.done():
                     raise QuotaReached(NO_MEMORY)
-            # A guest can also be cancelled between its admission and the moment at which it goes on here.
+            # A guest can also be cancelled after its admission, before this coroutine resumes.
             if task_id not in self._admitted:
                 return Execution(status=RunStatus.CANCELLED)
             return await self._engine.run(guest.task)
@@ -141,12 +141,12 @@ class MemoryGate:
             self._admit()
 
     def _admit(self) -> None:
-        """Admit the waiting guests that fit. They may pass one that does not, until that one is overdue."""
+        """Admit the waiting guests that fit. They may overtake a guest that does not fit, until that is overdue."""
         load = self._measure_load() if self._waiting else []
         overdue_s = asyncio.get_running_loop().time() - PASSING_S
         for guest in sorted(self._waiting.values(), key=lambda guest: guest.arrived_s):
             is_overdue, needed = guest.arrived_s <= overdue_s, (guest, guest.task.limits.memory_bytes)
-            # Later scripts do not keep an overdue guest out, because they are evicted if the memory runs short.
+            # Later scripts do not block an overdue guest, because they are evicted if memory runs short.
             others = [
                 one for one in load if not (is_overdue and one[0].may_grow and one[0].arrived_s > guest.arrived_s)
             ]
@@ -183,7 +183,7 @@ class MemoryGate:
             self._admit()
 
     def _measure_load(self) -> _Load:
-        """Return the admitted guests that are not small."""
+        """Return the admitted guests that count for more than `SMALL_BYTES`, with their sizes."""
         counted = ((guest, self._counted_bytes(guest)) for guest in self._admitted.values())
         return [(guest, size) for guest, size in counted if size > SMALL_BYTES]
 
@@ -191,7 +191,7 @@ class MemoryGate:
         return self._sum_bytes(load) + self.residents.held_bytes <= self._memory_bytes
 
     def _sum_bytes(self, load: Iterable[tuple[_Guest, int]]) -> int:
-        """The engines have queues of their own, and each may run its largest guests at the same time."""
+        """Return the worst-case total: each engine has its own queue, and may run its largest guests together."""
         sizes_by_engine = defaultdict(list)
         for guest, size in load:
             sizes_by_engine[guest.task.profile == NATIVE, isinstance(guest.task, ContainerTask)].append(size)

@@ -1,6 +1,6 @@
-"""Converts a model that was added under another release. A conversion fits only one version of the model's code, so a
-provider would otherwise lose its offer with an upgrade. A process of its own does what `quorate function add` does,
-because a thread could not be stopped in the middle of a download when the node stops."""
+"""Converts a model again after an upgrade, because a conversion works with only one version of the model's code. The
+work is that of `quorate function add`. It runs in a child process, because a thread could not be stopped in the middle
+of a download when the node stops."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def main(name: str) -> None:
     try:
         convert_again(name)
     except QuorateError as fault:
-        fault.field = ""  # it names an option of `function add`, or repeats the model
+        fault.field = ""  # the field would name an option of `function add`, or repeat the model
         node.send(str(fault))
     else:
         node.send("")

@@ -1,8 +1,8 @@
-"""The offer of a provider: it is posted to the ledger, shown to those who ask, renewed in time, and withdrawn if this
-machine can no longer keep it, or the node stops serving.
+"""Publishes a provider's offer: posts it to the ledger, serves it on request, and renews it before it expires. The
+offer is withdrawn if this machine can no longer honour it, or if the node stops serving.
 
-A provider works only under offers that its present store has made. An agreement with another offer belongs to a past
-that the store does not know. The provider may have committed in it, and a second commitment would cost its bond.
+A provider works only under offers that are recorded in its current store. Any other offer predates a restore or a lost
+store. The provider may already have committed under it, and a second commitment would cost its bond.
 """
 
 from __future__ import annotations
@@ -28,20 +28,19 @@ from quorate.node.roles.provider.selftest import same_but_dates, still_true
 from quorate.privacy.tiers import tier_prices
 
 UNSTAKED_PAUSE_MS = 120_000
-"""How often a provider without a stake offers again. It does so at once if the stake came through its own API."""
+"""The retry interval of a provider without a stake. It retries at once if a stake is added through its own API."""
 WITHDRAWN_PAUSE_MS = 1_000
-"""How long to wait if the ledger refuses an offer because a later one was withdrawn. It accepts a new one then."""
+"""The delay before renewing an offer that the ledger refused because a later offer had been withdrawn."""
 ASKERS_MAX = 64
-"""So many of those who asked last get a new offer at once. The others hear of it from the ledger."""
+"""This many of the latest requesters are sent a renewed offer directly. The others learn of it from the ledger."""
 MADE_MAX = 2_048
-"""How many of its offers a provider remembers. The longest term of an agreement has 720 hours, and a new price or
-runtime makes one more offer."""
+"""How many past offers are remembered: enough for an agreement's longest term (720 hours), plus price changes."""
 LOOK_MS = 60_000
-"""How often a provider compares the age of its offer with the wall clock. Timers stand still while a laptop sleeps."""
+"""How often the offer's age is compared with the wall clock, because timers stop while a laptop sleeps."""
 
 
 def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
-    """The offer with these capabilities, and without the privacy tiers and the enclave that need others."""
+    """Return the offer with these capabilities, and without the privacy tiers or enclave that they do not support."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
     enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
     capabilities += tuple(function.capability for function in offer.functions)
@@ -49,7 +48,7 @@ def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
 
 
 class OfferPublisher(Asker):
-    """`offer` is the present offer. Its capabilities are the measured ones and the installed `runtimes`."""
+    """Maintains the current `offer`, whose capabilities are the measured ones plus the installed `runtimes`."""
 
     def __init__(self, node: Node, measured: Offer, runtimes: tuple[str, ...]) -> None:
         self._node = node
@@ -63,16 +62,16 @@ class OfferPublisher(Asker):
         self._made = [made[start : start + DIGEST_BYTES] for start in range(0, len(made), DIGEST_BYTES)]
         self.offer = still_true(decode(self._saved, Offer), measured) if self._saved else measured
         self.status = ""
-        """The ledger's last answer to the offer. Empty before the first one, and after a withdrawal."""
+        """The ledger's last response to the offer. Empty before the first response, and after a withdrawal."""
         self._askers: dict[NodeId, None] = {}
-        if node.drain.takes_work:  # before the mesh opens, so that whoever sees this node can also find it
+        if node.drain.takes_work:  # before the mesh opens, so that every peer can discover the offer
             self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
         self._alarm = node.alarm("offer age", self._renew_if_old)
         node.members.on_upgraded.append(self._upgraded)
 
     def _as_offered(self, offer: Offer) -> Offer:
-        """The offer with all that this machine can do, and that the protocol in force allows."""
+        """Return the offer with every capability that this machine has and the current protocol allows."""
         rules = RULES.get(self._node.members.protocol, RULES[OLDEST])
         functions = tuple(one for one in offer.functions if rules.has_gpu_functions or not one.gpu)
         offer = msgspec.structs.replace(offer, functions=functions)
@@ -80,13 +79,13 @@ class OfferPublisher(Asker):
         return msgspec.structs.replace(offer, protocol=NEWEST if rules.offers_name_protocol else OLDEST)
 
     def _upgraded(self, turn: Turn) -> None:
-        """Makes a new offer. The old one stays valid, so that no job waits for it."""
+        """Post a new offer after a protocol upgrade. The old one stays valid, so that no job has to wait."""
         if (offer := self._as_offered(self.offer)) != self.offer:
             self.offer = offer
             self.renew(turn)
 
     def begin(self, turn: Turn) -> None:
-        """Posts the offer. Withdraws the offer of an earlier start that this machine can no longer keep."""
+        """Post the offer at startup. Withdraw the previous run's offer if its terms have changed."""
         self._alarm.set(Millis(self._node.now() + LOOK_MS))
         if not self._node.drain.takes_work:
             turn.save("own_offer", b"offer", None)
@@ -98,14 +97,14 @@ class OfferPublisher(Asker):
         self._post(turn)
 
     def awaited(self) -> str:
-        """What keeps the offer from standing, if it should stand."""
+        """Return what the provider is waiting for before its offer is active, or "" if nothing."""
         if self.status == "ok" or not self._node.drain.takes_work:
             return ""
         refused = f" (refused: {format_refusal(self.status)})" if self.status else ""
         return NO_STAKE if self.status == "stake_too_low" else f"the ledger to take its offer{refused}"
 
     def is_in(self, roster: Roster) -> bool:
-        """Whether the roster names this provider by an offer that this store has made."""
+        """Return whether the roster lists this provider with an offer that is recorded in this store."""
         return any(entry.offer in self._made for entry in roster.entries if entry.provider == self.offer.provider)
 
     def has_made(self, offer: Digest) -> bool:
@@ -121,7 +120,7 @@ class OfferPublisher(Asker):
         self._ask(WithdrawOffer(network=self._node.network, issued_ms=issued_ms), turn)
 
     def retraction(self) -> WithdrawOffer:
-        """Needs no save: a provider that restarts and posts the withdrawn offer is told so, and renews it."""
+        """Build a withdrawal. It needs no save: if the offer is posted again, the ledger's refusal renews it."""
         return WithdrawOffer(network=self._node.network, issued_ms=self.offer.issued_ms)
 
     def _post(self, turn: Turn) -> None:
@@ -142,7 +141,7 @@ class OfferPublisher(Asker):
         return self._node.ports.clock.now_ms() - self.offer.issued_ms
 
     def check_age_soon(self) -> None:
-        """Call this when the ledger is back or the clock has jumped, because the offer may have expired in a sleep."""
+        """Schedule an age check. Call this after a reconnection or clock jump, as the offer may have expired."""
         self._alarm.set(self._node.now())
 
     def _renew_if_old(self, key: bytes, turn: Turn) -> None:
@@ -151,7 +150,7 @@ class OfferPublisher(Asker):
             self.renew(turn)
 
     def renew(self, turn: Turn) -> None:
-        """Posts the offer with new dates. Not while the node takes no work: `reconsider` renews it afterwards."""
+        """Post the offer with new dates. Skip this while the node accepts no jobs; `reconsider` renews it later."""
         if self._is_off:
             return
         age_ms = self._age_ms()
@@ -162,20 +161,20 @@ class OfferPublisher(Asker):
             turn.send(asker, self.offer, after_save=False)
 
     def offer_runtimes(self, runtimes: tuple[str, ...], turn: Turn) -> None:
-        """Makes a new offer. The old one stays valid unless it names a runtime that is gone."""
+        """Post an offer with new runtimes. The old one stays valid unless it lists a capability that is gone."""
         if runtimes == self.runtimes:
             return
         is_gone = not set(self.runtimes).issubset(runtimes)
         self.runtimes = runtimes
         offer = self._as_offered(self.offer)
-        # In a full offer, a new runtime also displaces a preloaded edition.
+        # If the list of capabilities is full, a new runtime also displaces a preloaded edition.
         if is_gone or not set(self.offer.capabilities).issubset(offer.capabilities):
             self.withdraw(self.offer.issued_ms, turn)
         self.offer = offer
         self.renew(turn)
 
     def offer_functions(self, functions: tuple[FunctionOffer, ...], turn: Turn) -> None:
-        """Makes a new offer instead of the old one, which may name other prices or builds."""
+        """Post an offer with new functions, and withdraw the old one, which may list other prices or builds."""
         offer = self._as_offered(msgspec.structs.replace(self.offer, functions=functions))
         if offer.functions != self.offer.functions:
             self.withdraw(self.offer.issued_ms, turn)
@@ -183,13 +182,13 @@ class OfferPublisher(Asker):
             self.renew(turn)
 
     def offer_credentials(self, credentials: tuple[Digest, ...], turn: Turn) -> None:
-        """Makes a new offer. The old one stays valid."""
+        """Post an offer with new credentials. The old one stays valid."""
         if credentials != self.offer.credentials:
             self.offer = msgspec.structs.replace(self.offer, credentials=credentials)
             self.renew(turn)
 
     def offer_prices(self, prices: Prices, turn: Turn) -> None:
-        """Makes a new offer. The old one stays binding until it expires."""
+        """Post an offer with new prices. The old one stays binding until it expires."""
         self.offer = msgspec.structs.replace(self.offer, prices=prices)
         self.renew(turn)
 
@@ -201,12 +200,12 @@ class OfferPublisher(Asker):
             self.renew(turn)
 
     def publish(self) -> None:
-        """Answers questions on the mesh with the card of the offer."""
+        """Advertise a summary of the offer through discovery, or remove it while the node accepts no jobs."""
         subjects = () if self._is_off else subjects_of(self.offer)
         self._node.discovery.show("offer", subjects, card_of(self.offer), self.offer.region)
 
     def asked(self, message: Message, turn: Turn) -> None:
-        """Shows the offer to a node that lacks it."""
+        """Send the offer to a node that requests it."""
         if decode(message.body, AskOffer).offer == value_digest(self.offer) and not self._is_off:
             turn.send(message.sender, self.offer, after_save=False)
             self._askers = dict.fromkeys([*self._askers, message.sender][-ASKERS_MAX:])

@@ -1,6 +1,6 @@
-"""Finds what a provider's machine should offer but does not: installed runtimes, and memory.
+"""Detects what a provider's machine should offer but does not: installed runtimes, and memory.
 
-What the operator has turned off or limited with a device profile is not a problem.
+A feature that the operator has turned off, or limited with a device profile, is not reported.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ RESTART = "run quorate node stop and quorate node start"
 
 
 class MachineChecks(NamedTuple):
-    """Checks one provider. `config` has the caps of its start, and the other fields are what it may offer."""
+    """Checks one provider's machine. `config` has its limits at startup, and the other fields are its runtimes."""
 
     config: NodeConfig
     runtimes: RuntimeStore | None = None

@@ -1,4 +1,4 @@
-"""Proves the runs of a provider, one at a time, and shows a proof to the ledger (docs/adr/proofs.md)."""
+"""Generates proofs of a provider's runs, one at a time, and submits a proof to the ledger (docs/adr/proofs.md)."""
 
 from __future__ import annotations
 
@@ -29,22 +29,22 @@ PROVER_DIED = "prover_died"
 
 
 class Prover(Protocol):
-    """`prices` has the price of each class of table. Offer them only once the self-test has passed."""
+    """Generates proofs. `prices` has a price for each class of table; offer them only after the self-test passes."""
 
     prices: tuple[int, ...]
 
     def has_passed(self) -> bool:
-        """Whether this machine has passed the self-test before. It answers at once."""
+        """Return whether this machine has passed the self-test before, without running it."""
 
     async def passes(self) -> bool:
-        """Proves and verifies a known run."""
+        """Run the self-test, which proves and verifies a known run, and return whether it passed."""
 
     async def prove(self, files: ProofFiles, member: NodeId, ran: ClaimBody) -> ProvedClaim | str:
-        """The claim with its proof, or why there is none. Cancelling ends the work."""
+        """Return the claim with its proof, or the reason for failure. Cancelling the call stops the work."""
 
 
 class ProofQueue:
-    """`step` passes an event to a lease."""
+    """Queues the proofs of a provider's jobs. `step` passes an event to a job's state machine (its *lease*)."""
 
     def __init__(
         self,
@@ -59,26 +59,26 @@ class ProofQueue:
         self._held = held
         self._cores = cores
         self._step = step
-        self._turn = asyncio.Lock()  # a proof may take gigabytes
+        self._turn = asyncio.Lock()  # one at a time, as a proof may need gigabytes
         self._works: dict[bytes, asyncio.Future[ProvedClaim | str]] = {}
 
     def known_prices(self) -> tuple[int, ...]:
         return self.prover.prices if self.prover and self.prover.has_passed() else ()
 
     async def test(self, offer: Callable[[tuple[int, ...], Turn], None]) -> None:
-        """The first self-test of a machine takes seconds. So the provider starts without it, and offers later."""
+        """Run the self-test, and then call `offer` with the prices. It takes seconds, so startup does not wait."""
         if (prover := self.prover) is not None and await prover.passes():
             self._node.put(lambda turn: offer(prover.prices, turn))
 
     def begin(self, state: LeaseState, ran: ClaimBody, turn: Turn) -> None:
-        """Program and input may have come only into memory. They are saved, because the ledger may need them."""
+        """Start proving a run. Save its program and input, which may only be in memory, as the ledger may need them."""
         job = state.job
         turn.blobs.extend(filter(None, map(self._held.in_memory, (job.core.program.digest, job.input_digest))))
         work = self._works[state.agreement_id] = asyncio.ensure_future(self._prove(state, ran))
         self._node.spawn_contained(state.agreement_id, self._report(state.agreement_id, work))
 
     async def cancel(self, key: bytes) -> None:
-        """Returns when no process of this lease is left."""
+        """Cancel a job's proof, and return once its process has exited."""
         if (work := self._works.pop(key, None)) is not None:
             work.cancel()
             await asyncio.wait([work])
@@ -90,7 +90,7 @@ class ProofQueue:
     async def _prove(self, state: LeaseState, ran: ClaimBody) -> ProvedClaim | str:
         if self.prover is None:
             return "it makes no proofs"
-        # The core comes first, because a proof that waits for its turn may have kept the only core from its run.
+        # Take the core before the lock: a proof that waits for the lock may still hold the only core from its run.
         async with self._cores.hold(name=state.agreement_id), self._turn:
             files = await self._files(state, b"")
             return "blob_missing" if files is None else await self.prover.prove(files, self._node.node_id, ran)
@@ -118,7 +118,7 @@ class ProofQueue:
         self._step(key, ProofMade(found.body, self._node.ports.entropy.draw(32)), turn)
 
     async def show(self, state: LeaseState, wish: CheckProof, post: Callable[[bytes, Post], None]) -> None:
-        """Posts `wish` with its files."""
+        """Add the job's program, input and proof to a CheckProof transaction, and post it."""
         evidence = wish.opening.body.evidence
         proof = await self._held.get(Digest(evidence)) if evidence else b""
         if proof is not None and (files := await self._files(state, proof)):

@@ -1,4 +1,4 @@
-"""Starts a process for each proof, so that neither its memory nor its death touches the node."""
+"""Runs each proof in its own process, so that neither its memory use nor a crash affects the node."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ SELF_TEST_S = 600
 
 
 class ProverProcesses:
-    """The prover of a real machine. A `note` remembers that the self-test has passed."""
+    """The Prover that uses child processes. The file `note` records that the self-test has passed."""
 
     def __init__(self, verifier: Digest, prices: tuple[int, ...], note: Path | None = None) -> None:
         self.prices = prices
@@ -60,7 +60,7 @@ class ProverProcesses:
         return await self._asked((files, member, ran))
 
     async def _asked(self, work: tuple[ProofFiles, NodeId, ClaimBody] | None) -> ProvedClaim | str:
-        from quorate.node.prover_process import ProofOrder  # these are not needed at the start
+        from quorate.node.prover_process import ProofOrder  # imported late, for a faster start
         from quorate.verify.proved_claims import ProvedClaim
 
         order = ProofOrder(self._verifier, min(memory_available(), MEMORY_BYTES_MAX), work)
@@ -76,5 +76,5 @@ class ProverProcesses:
             return PROVER_DIED
         finally:
             self.processes.discard(child.process.pid)
-            await child.end_soon()  # with a native prover, if it has started one
+            await child.end_soon()  # also ends any native prover that it started
         return answer

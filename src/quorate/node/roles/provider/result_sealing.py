@@ -1,8 +1,8 @@
-"""Seals the large files of a result as a data set in the node's store (docs/adr/jobs.md).
+"""Encrypts the large files of a result as a data set in the node's store (docs/adr/jobs.md).
 
-A run writes them into a private folder. They are sealed twice: first to learn the digests of the chunks, which name the
-set, and then to store the chunks. The second pass begins at the end and truncates the files behind it, so the disk
-never holds the result twice.
+A run writes the files into a private directory. They are encrypted twice: first to compute the digests of the chunks,
+which identify the set, and then to store the chunks. The second pass starts at the end and truncates the files as it
+goes, so the disk never holds the result twice.
 """
 
 from __future__ import annotations
@@ -39,8 +39,7 @@ from quorate.privacy.tier import OpenedInput, Sealed
 
 
 class ResultFolder(NamedTuple):
-    """The folder of one run, and the name under which its large files will be kept. `path` is empty if the job can
-    have no large files."""
+    """A run's output directory, and the name for storing its large files. `path` is empty if the job allows none."""
 
     name: bytes
     path: str
@@ -48,7 +47,7 @@ class ResultFolder(NamedTuple):
 
 
 class _PlainFiles:
-    """The large files of a run, read as one sequence of chunks. The methods block."""
+    """The large files of a run, read as one sequence of chunks. The methods do blocking I/O."""
 
     def __init__(self, folder: str, listed: LargeFiles, key: bytes) -> None:
         self._paths = [os.path.join(folder, file.path) for file in listed.files]
@@ -61,7 +60,7 @@ class _PlainFiles:
     def take_last_chunk(self, number: int, digest: Digest) -> bytes:
         """Return the sealed chunk, and remove its plaintext from the disk."""
         chunk = self._seal_chunk(number)
-        if blob_digest(chunk) != digest:  # The key must not seal a second content.
+        if blob_digest(chunk) != digest:  # The key must never encrypt two different contents.
             raise DataUnavailable("the provider's disk has changed a large file of the result")
         for path, offset, _ in self._list_parts(number):
             if offset:
@@ -93,8 +92,8 @@ class _PlainFiles:
 
 
 class ResultSealer:
-    """Owns the folders of runs under `root`, and removes those that an earlier process has left there. Without a
-    `root`, no run can have large files. The methods raise DataUnavailable, whose text is the member's refusal."""
+    """Manages the runs' output directories under `root`, and deletes leftovers at startup. Without a `root`, no run can
+    have large files. The methods raise DataUnavailable, whose message is sent as the provider's refusal."""
 
     def __init__(self, store: DataStore, root: Path | None) -> None:
         self._store = store
@@ -106,7 +105,7 @@ class ResultSealer:
     async def open_folder(
         self, name: bytes, core: JobCore, is_wanted: Callable[[], bool]
     ) -> AsyncIterator[ResultFolder]:
-        """Provide an empty folder for a run, and remove it afterwards."""
+        """Provide an empty directory for a run, and remove it afterwards."""
         if self._root is None or not allows_large_results(core):
             yield ResultFolder(name, "", is_wanted)
             return
@@ -126,8 +125,8 @@ class ResultSealer:
     async def store_large_files(
         self, folder: ResultFolder, opened: OpenedInput, execution: Execution, sealed: Sealed, terms: KeepTerms
     ) -> Sealed:
-        """Store the large files of `execution` durably, if it has any, and return `sealed` with a claim that says so.
-        After a failure, nothing of them stays in the store."""
+        """Store the large files of `execution` durably, if it has any, and return `sealed` with their size bucket in
+        its claim. After a failure, none of them stays in the store."""
         listing = next((file.content for file in execution.files if file.path == LARGE_RESULTS_FILE), None)
         if not folder.path or listing is None:
             return sealed
@@ -138,7 +137,7 @@ class ResultSealer:
         except (OSError, WorldError, QuotaReached, DataUnavailable) as fault:
             await self._store.drop_kept(folder.name)
             raise self._explain(fault) from None
-        # The requester's node cannot open the result. It learns from this size that there are large files to fetch.
+        # The requester's node cannot decrypt the result, so this size signals that there are large files to fetch.
         size_bytes = max(listed.size_bytes, INLINE_TOTAL_BYTES_MAX + 1)
         return sealed._replace(body=replace(sealed.body, out_bucket_bytes=bucket(size_bytes, 1)))
 
@@ -161,7 +160,7 @@ class ResultSealer:
         await self._store.put_each(data, reversed(numbers), take_chunk)
 
     def _explain(self, fault: Exception) -> DataUnavailable:
-        """Return the refusal for a fault. It goes to the requester's node, so it names no file."""
+        """Convert an error into a refusal. It is sent to the requester's node, so it must not name a local file."""
         if isinstance(fault, OSError):
             fault = world_error(fault, self._root or Path(), "writing under")
         if isinstance(fault, DiskFull):

@@ -1,4 +1,4 @@
-"""Posts the large results of forced rounds to the ledger, one part at a time (`ledger.escrows.result_parts`)."""
+"""Uploads large results in parts when a vote falls back to the ledger (`ledger.escrows.result_parts`)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ AGAIN_S = 2.0
 
 
 class ResultUploads(Asker):
-    """Nothing is saved: a restarted lease posts its opening again, and the upload then begins anew."""
+    """Uploads results one at a time. Progress is not saved: a restarted job posts its opening and uploads again."""
 
     def __init__(self, node: Node, held: BlobCache) -> None:
         self._node = node
@@ -40,7 +40,7 @@ class ResultUploads(Asker):
 
     async def _upload(self, opening: Opening) -> None:
         try:
-            while await self._attempt(opening) == Status.TOO_EARLY:  # the others may not have opened yet
+            while await self._attempt(opening) == Status.TOO_EARLY:  # others may not have revealed yet
                 await asyncio.sleep(AGAIN_S)
         finally:
             self._begun.discard(opening.agreement)

@@ -1,5 +1,5 @@
-"""A provider's role: makes offers, checks assignments, runs guests in the jail, and makes claims (protocol messages 1
-and 5 to 10)."""
+"""The provider role: it makes offers, checks assignments, runs guests in the jail, and makes claims (protocol messages
+1 and 5 to 10). A *brief* describes a job to a provider, and a *lease* is the provider's state machine for that job."""
 
 from __future__ import annotations
 
@@ -88,14 +88,13 @@ Plugin = TypeVar("Plugin", bound=ProviderPlugin)
 RUNTIMES_LOOK_S = 0.5
 
 BRIEF_BYTES_MAX = 32 * MIB
-"""All briefs together. It must exceed the largest envelope, because all briefs of an envelope are read before its
-assignments."""
+"""The limit for all pending briefs. It must exceed the largest envelope, whose briefs are all read first."""
 WAITS_MS = 60_000
-"""A requester's node repeats the brief with each assignment, so a brief is not needed for long."""
+"""How long a brief waits for its assignment. This can be short, as the brief is resent with each assignment."""
 
 
 class Provider(Role):
-    """Carries out the effects of the machine in `jobs/member/lease.py`."""
+    """Feeds events to the lease state machines (`jobs/member/lease.py`), and carries out their effects."""
 
     name = "provider"
 
@@ -185,14 +184,14 @@ class Provider(Role):
         return added + self._resources.installed(offer.memory_bytes_max)
 
     async def _watch_runtimes(self) -> None:
-        """The operator adds and removes runtimes while the provider runs. A party's worker may turn out unfit."""
+        """Update the offer when the operator adds or removes a runtime, or when a plugin loses a capability."""
         while True:
             await asyncio.sleep(RUNTIMES_LOOK_S)
             if (installed := self._installed(self.publisher.offer)) != self.publisher.runtimes:
                 self.node.put(partial(self.publisher.offer_runtimes, installed))
 
     async def close(self) -> None:
-        """Stops the guests."""
+        """Stop the guests, and save that their runs ended without a crash."""
         with contextlib.suppress(WorldError):
             await self.node.ports.store.save(uncounted_rows(self.leases.live))
         for plugin in self._plugins:
@@ -228,7 +227,7 @@ class Provider(Role):
         self.publisher.reconsider(turn)
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
-        """Withdraws offers that still stand. Opens commitments whose leases are gone, to save their bonds."""
+        """Withdraw offers that are still active. Reveal commitments whose leases are lost, to save their bonds."""
         self.earning.wind_up(found, turn)
         if found.offered_ms:
             self.publisher.withdraw(Millis(found.offered_ms), turn)
@@ -251,7 +250,7 @@ class Provider(Role):
         return frozenset(state.node for state in self.leases.live.values() if lease.is_at_work(state))
 
     def _busy(self) -> int:
-        """The share of the slots that is in use, in thousandths."""
+        """Return the share of the slots that is in use, in thousandths."""
         at_work = sum(map(lease.is_at_work, self.leases.live.values()))
         return min(1000, 1000 * at_work // max(1, self.publisher.offer.slots))
 
@@ -259,7 +258,7 @@ class Provider(Role):
         return self.prices.seller(self.publisher.offer) if self.publisher.status == "ok" else None
 
     def _data_in_use(self) -> list[DataUse]:
-        if self.node.data.offered_bytes:  # a job that waits for room must not keep the sets that take it
+        if self.node.data.offered_bytes:  # a job that waits for space must not prevent the eviction of data sets
             return self._storage.list_in_use()
         return [use for state in self.leases.live.values() if lease.is_at_work(state) for use in state.job.core.data]
 
@@ -286,7 +285,7 @@ class Provider(Role):
         self._job_blobs.note_inline(sender, digest)
 
     def _remember(self, message: Message, turn: Turn) -> None:
-        """Keeps a brief until its assignment arrives, usually in the same envelope."""
+        """Keep a brief until its assignment arrives, usually in the same envelope."""
         brief = brief_of(message.body)
         stamps = self.node.stamps.known_of((brief.job, brief.agreement, *brief.escrow.checkpoints))
         agreement = body_digest("agreement", brief.agreement.body)
@@ -310,7 +309,7 @@ class Provider(Role):
         self.leases.begin(value.agreement, *lease.begin(message.evidence, brief.body, self.node.now()), turn)
         after = self.leases.get(value.agreement)
         if after is not None and after.refusal:
-            # A stranger must neither fill the disk nor shut out the true assignment. The next one is checked again.
+            # Forget it, so that a forged assignment can neither fill the disk nor block the real one.
             self.leases.forget(value.agreement, turn)
 
     def _ordered_to_stop(self, message: Message, turn: Turn) -> None:
@@ -389,7 +388,7 @@ class Provider(Role):
         self.node.put(keep)
 
     async def _deliver_result(self, to: NodeId, value: Delivery) -> None:
-        """Sends a delivery from the disk. It includes a small result; larger ones are fetched by their digest."""
+        """Send a delivery from disk. A small result is included; a larger one is fetched by its digest."""
         parts = {}
         for field, digest in (("result", value.result_digest), ("log", value.log_digest)):
             data = await self.held.get(digest)
@@ -399,7 +398,7 @@ class Provider(Role):
         self.node.send(to, filled)
 
     def _post(self, key: bytes, effect: Post, turn: Turn) -> None:
-        """Posts a transaction. Some need an output first, which is read after the save."""
+        """Post a transaction. Some types must include an output, which is read after the save."""
         transaction = effect.transaction
         if isinstance(transaction, ForceReveal):
             turn.after.append(lambda: self._post_result(key, transaction))
@@ -419,7 +418,7 @@ class Provider(Role):
         self.node.put(lambda turn: self.node.transactions.post(self, key, effect, turn))
 
     async def _post_result(self, key: bytes, reveal: ForceReveal) -> None:
-        """Posts an opening, with the sealed result if it is small. The result replaces a DeliveryAck."""
+        """Post an opening, with the encrypted result if it is small. The posted result replaces a DeliveryAck."""
         data = await self.held.get(Digest(reveal.opening.body.result_digest))
         if data is not None and len(data) <= POSTED_RESULT_BYTES_MAX:
             reveal = msgspec.structs.replace(reveal, result=data)
@@ -428,7 +427,7 @@ class Provider(Role):
             self._uploads.begin(reveal.opening)
 
     async def _post_call(self, key: bytes, wish: Post) -> None:
-        """Posts the settlement of a call with its output, because the ledger applies the effects in it."""
+        """Post the settlement of a contract call with its output, because the ledger applies the effects in it."""
         state = self.leases.get(key)
         data = await self.held.get(state.body.result_digest) if state and state.body else None
         shown = msgspec.structs.replace(wish.transaction, outcome=data or b"")
@@ -455,7 +454,7 @@ class Provider(Role):
 
     def _fetch(self, key: bytes, effect: Fetch, turn: Turn) -> None:
         def is_ready(digest: Digest) -> bool:
-            # A job could otherwise name the digest of another's blob, and have its program print the bytes.
+            # Check access, or a job could name the digest of somebody else's blob and have its program print it.
             return self.held.has(digest) and self._job_blobs.may_read(state.node, digest)
 
         state = self.leases.live[key]
@@ -474,8 +473,8 @@ class Provider(Role):
         self.node.put(lambda turn: self.leases.step(key, event, turn))
 
     def _begin_run(self, key: bytes, turn: Turn) -> None:
-        """Starts a run while its lease is still being saved. If the process has already ended during a run of this job,
-        the next run waits until it is counted on disk."""
+        """Start a first run without waiting for the save. A repeated run may follow a crash that this job caused, so it
+        waits until the run count is on disk."""
         if self.leases.live[key].runs > 1:
             turn.after.append(lambda: self._run(key))
         else:
@@ -492,7 +491,7 @@ class Provider(Role):
         except Exception as fault:
             if ends_node(fault):
                 raise
-            # An unforeseen failure: tell the requester's side, so that it asks another member.
+            # Report an unexpected failure to the requester's node, so that it asks another provider.
             self.node.fault_log.note(key, fault)
             event, blobs = Ended(lease.Unopenable(named(fault)))
         if event is None:
@@ -504,9 +503,9 @@ class Provider(Role):
             if (after := self.leases.live.get(key)) is not None:
                 self.ways.friend_sales.ran(after, turn)
             if after is not None and after.body is not None and after.job.core.effective_call:
-                # A jury needs the arguments even if the caller hides them. They may have come only into memory.
+                # A jury needs the arguments even if the caller withholds them, and they may only be in memory.
                 turn.blobs.extend(filter(None, [self.held.in_memory(after.job.input_digest)]))
-                # The lease does not name the new state, which may be the head long before this node hears of it.
+                # Keep the contract's new state: the lease does not list it, and it may become current unnoticed.
                 self.node.expiry_index.hold(key, map(blob_digest, blobs))
 
         self.node.put(ran)
@@ -519,8 +518,8 @@ class Provider(Role):
     # The ledger
 
     def _list_plugins_for(self, state: lease.LeaseState) -> Sequence[ProviderPlugin]:
-        """Return the plugins that hear of a job's end. They keep and publish its blobs, and only a run shows that the
-        requester had those."""
+        """Return the plugins to notify of a job's end, or none if it never ran. Plugins keep and publish the job's
+        blobs, and only a run proves that the requester had those blobs."""
         return self._plugins if state.runs else ()
 
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
@@ -570,10 +569,8 @@ def _bytes_of(brief: HeldBrief) -> int:
 
 
 class Briefs:
-    """Briefs that wait at a provider for their assignments. Mostly both come in one envelope.
-
-    By sender and agreement. Who sends many loses its own first.
-    """
+    """The briefs that wait for their assignments, by sender and agreement. When the cache is full, the sender that uses
+    the most loses its own briefs first."""
 
     def __init__(self) -> None:
         self._held: FairShareCache[NodeId, tuple[NodeId, Digest], HeldBrief] = FairShareCache(
@@ -582,18 +579,18 @@ class Briefs:
 
     @property
     def size(self) -> int:
-        """How many bytes are held."""
+        """The total size of the briefs in bytes."""
         return self._held.size
 
     def hold(self, sender: NodeId, agreement: Digest, brief: HeldBrief) -> None:
-        self._held.pop((sender, agreement))  # so that the oldest ones stay first
+        self._held.pop((sender, agreement))  # reinsert, to keep the entries in arrival order
         self._held.put(sender, (sender, agreement), brief)
 
     def take(self, sender: NodeId, agreement: Digest) -> HeldBrief | None:
         return self._held.pop((sender, agreement))
 
     def forget_old(self, now: Millis) -> Millis | None:
-        """Forgets the briefs that waited too long. Returns when to call it again, or None if no brief is left."""
+        """Drop the briefs that waited too long. Return when to call this again, or None if no brief is left."""
         while oldest := next(self._held.items(), None):
             key, brief = oldest
             if brief.came_ms + WAITS_MS > now:
