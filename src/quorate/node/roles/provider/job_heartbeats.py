@@ -132,23 +132,25 @@ class JobHeartbeats:
             agreement=state.agreement_id,
             stage=stage,
             cpu_ms=seen.cpu_ms,
-            progress=b"" if seen.progress is None else self._sealed(state, seen.progress.to_bytes(2)),
+            progress=b"" if seen.progress is None else self._encrypt(state, seen.progress.to_bytes(2)),
             stdout_bytes=seen.stdout.end,
             stderr_bytes=seen.stderr.end,
         )
 
     def asked(self, message: Message, turn: Turn) -> None:
         """Send a part of the live log, only to the job's own node, and only once for each heartbeat and stream."""
-        ask = decode(message.body, AskLog)
-        state = self._leases.get(ask.agreement)
-        if state is None or message.sender != state.node or (ask.agreement, ask.stream) not in self._may_ask:
+        request = decode(message.body, AskLog)
+        state = self._leases.get(request.agreement)
+        if state is None or message.sender != state.node or (request.agreement, request.stream) not in self._may_ask:
             return
-        self._may_ask.remove((ask.agreement, ask.stream))
-        seen = self._glimpse(ask.agreement) or Glimpse()
-        if data := (seen.stdout if ask.stream == "stdout" else seen.stderr).between(ask.start, ask.end):
-            part = LogPart(agreement=ask.agreement, stream=ask.stream, end=ask.end, data=self._sealed(state, data))
+        self._may_ask.remove((request.agreement, request.stream))
+        seen = self._glimpse(request.agreement) or Glimpse()
+        if data := (seen.stdout if request.stream == "stdout" else seen.stderr).between(request.start, request.end):
+            part = LogPart(
+                agreement=request.agreement, stream=request.stream, end=request.end, data=self._encrypt(state, data)
+            )
             turn.send(state.node, part, after_save=False)
 
-    def _sealed(self, state: LeaseState, data: bytes) -> bytes:
+    def _encrypt(self, state: LeaseState, data: bytes) -> bytes:
         job, node = state.job, self._node
         return tier_of(job.core).member.seal_live(job, state.agreement_id, node.node_id, data, node.ports.entropy.draw)

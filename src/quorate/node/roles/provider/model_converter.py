@@ -48,9 +48,9 @@ def main(name: str) -> None:
     node = ToParent(None)
     try:
         convert_again(name)
-    except QuorateError as fault:
-        fault.field = ""  # the field would name an option of `function add`, or repeat the model
-        node.send(str(fault))
+    except QuorateError as error:
+        error.field = ""  # the field would name an option of `function add`, or repeat the model
+        node.send(str(error))
     else:
         node.send("")
 

@@ -63,12 +63,12 @@ class OfferPublisher(Asker):
         self.offer = still_true(decode(self._saved, Offer), measured) if self._saved else measured
         self.status = ""
         """The ledger's last response to the offer. Empty before the first response, and after a withdrawal."""
-        self._askers: dict[NodeId, None] = {}
+        self._requesters: dict[NodeId, None] = {}
         if node.drain.takes_work:  # before the mesh opens, so that every peer can discover the offer
             self.publish()
         self.renewal = node.alarm("offer", lambda key, turn: self.renew(turn))
         self._alarm = node.alarm("offer age", self._renew_if_old)
-        node.members.on_upgraded.append(self._upgraded)
+        node.members.on_upgraded.append(self._on_upgraded)
 
     def _as_offered(self, offer: Offer) -> Offer:
         """Return the offer with every capability that this machine has and the current protocol allows."""
@@ -78,7 +78,7 @@ class OfferPublisher(Asker):
         offer = _able_to(offer, tuple(filter(rules.allows, self._measured + self.runtimes)))
         return msgspec.structs.replace(offer, protocol=NEWEST if rules.offers_name_protocol else OLDEST)
 
-    def _upgraded(self, turn: Turn) -> None:
+    def _on_upgraded(self, turn: Turn) -> None:
         """Post a new offer after a protocol upgrade. The old one stays valid, so that no job has to wait."""
         if (offer := self._as_offered(self.offer)) != self.offer:
             self.offer = offer
@@ -157,8 +157,8 @@ class OfferPublisher(Asker):
         issued, expires = self.offer.issued_ms + age_ms, self.offer.expires_ms + age_ms
         self.offer = msgspec.structs.replace(self.offer, issued_ms=Millis(issued), expires_ms=Millis(expires))
         self._post(turn)
-        for asker in self._askers:
-            turn.send(asker, self.offer, after_save=False)
+        for requester in self._requesters:
+            turn.send(requester, self.offer, after_save=False)
 
     def offer_runtimes(self, runtimes: tuple[str, ...], turn: Turn) -> None:
         """Post an offer with new runtimes. The old one stays valid unless it lists a capability that is gone."""
@@ -208,7 +208,7 @@ class OfferPublisher(Asker):
         """Send the offer to a node that requests it."""
         if decode(message.body, AskOffer).offer == value_digest(self.offer) and not self._is_off:
             turn.send(message.sender, self.offer, after_save=False)
-            self._askers = dict.fromkeys([*self._askers, message.sender][-ASKERS_MAX:])
+            self._requesters = dict.fromkeys([*self._requesters, message.sender][-ASKERS_MAX:])
 
     # The ledger
 

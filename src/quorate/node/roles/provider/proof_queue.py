@@ -101,10 +101,10 @@ class ProofQueue:
             return
         try:
             found = work.result()
-        except Exception as fault:
-            if ends_node(fault):
+        except Exception as error:
+            if ends_node(error):
                 raise
-            self._node.fault_log.note(key, fault)
+            self._node.fault_log.note(key, error)
             found = PROVER_DIED
         self._node.put(lambda turn: self._ended(key, found, turn))
 
@@ -117,12 +117,12 @@ class ProofQueue:
         turn.blobs.extend(filter(None, (found.proof, found.result)))
         self._step(key, ProofMade(found.body, self._node.ports.entropy.draw(32)), turn)
 
-    async def show(self, state: LeaseState, wish: CheckProof, post: Callable[[bytes, Post], None]) -> None:
+    async def show(self, state: LeaseState, check: CheckProof, post: Callable[[bytes, Post], None]) -> None:
         """Add the job's program, input and proof to a CheckProof transaction, and post it."""
-        evidence = wish.opening.body.evidence
+        evidence = check.opening.body.evidence
         proof = await self._held.get(Digest(evidence)) if evidence else b""
         if proof is not None and (files := await self._files(state, proof)):
-            post(state.agreement_id, Post(msgspec.structs.replace(wish, files=files)))
+            post(state.agreement_id, Post(msgspec.structs.replace(check, files=files)))
 
     async def _files(self, state: LeaseState, proof: bytes) -> ProofFiles | None:
         job = state.job

@@ -42,9 +42,9 @@ class ProverProcesses:
 
     async def passes(self) -> bool:
         async with turn_at(self._note):
-            return self.has_passed() or await self._tested()
+            return self.has_passed() or await self._run_self_test()
 
-    async def _tested(self) -> bool:
+    async def _run_self_test(self) -> bool:
         try:
             found = await asyncio.wait_for(self._asked(None), SELF_TEST_S)
         except TimeoutError:
@@ -71,10 +71,10 @@ class ProverProcesses:
         self.processes.add(child.process.pid)
         try:
             child.send(order)
-            answer: ProvedClaim | str = await child.receive(ProvedClaim | str)
+            result: ProvedClaim | str = await child.receive(ProvedClaim | str)
         except OSError:
             return PROVER_DIED
         finally:
             self.processes.discard(child.process.pid)
             await child.end_soon()  # also ends any native prover that it started
-        return answer
+        return result

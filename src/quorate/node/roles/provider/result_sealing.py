@@ -112,8 +112,8 @@ class ResultSealer:
         try:
             make_private_folder(self._root)
             path = tempfile.mkdtemp(dir=self._root.absolute())
-        except (OSError, WorldError) as fault:
-            raise self._explain(fault) from None
+        except (OSError, WorldError) as error:
+            raise self._to_refusal(error) from None
         try:
             yield ResultFolder(name, path, is_wanted)
         finally:
@@ -134,9 +134,9 @@ class ResultSealer:
         key = derive_result_key(out_key(opened.secret.content_key) if opened.secret else None, listed)
         try:
             await self._store_chunks(folder, listed, key, terms)
-        except (OSError, WorldError, QuotaReached, DataUnavailable) as fault:
+        except (OSError, WorldError, QuotaReached, DataUnavailable) as error:
             await self._store.drop_kept(folder.name)
-            raise self._explain(fault) from None
+            raise self._to_refusal(error) from None
         # The requester's node cannot decrypt the result, so this size signals that there are large files to fetch.
         size_bytes = max(listed.size_bytes, INLINE_TOTAL_BYTES_MAX + 1)
         return sealed._replace(body=replace(sealed.body, out_bucket_bytes=bucket(size_bytes, 1)))
@@ -159,15 +159,15 @@ class ResultSealer:
 
         await self._store.put_each(data, reversed(numbers), take_chunk)
 
-    def _explain(self, fault: Exception) -> DataUnavailable:
+    def _to_refusal(self, error: Exception) -> DataUnavailable:
         """Convert an error into a refusal. It is sent to the requester's node, so it must not name a local file."""
-        if isinstance(fault, OSError):
-            fault = world_error(fault, self._root or Path(), "writing under")
-        if isinstance(fault, DiskFull):
+        if isinstance(error, OSError):
+            error = world_error(error, self._root or Path(), "writing under")
+        if isinstance(error, DiskFull):
             return DataUnavailable("disk full: no room for the large files of the result")
-        if isinstance(fault, QuotaReached):
-            return DataUnavailable(fault.message)
-        return fault if isinstance(fault, DataUnavailable) else DataUnavailable("the provider cannot store the result")
+        if isinstance(error, QuotaReached):
+            return DataUnavailable(error.message)
+        return error if isinstance(error, DataUnavailable) else DataUnavailable("the provider cannot store the result")
 
 
 def _require_wanted(folder: ResultFolder) -> None:

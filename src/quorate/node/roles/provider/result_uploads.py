@@ -26,7 +26,7 @@ class ResultUploads(Asker):
         self._node = node
         self._held = held
         self._begun: set[bytes] = set()
-        self._alone = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._statuses = asyncio.Queue[str]()
 
     def begin(self, opening: Opening) -> None:
@@ -48,7 +48,7 @@ class ResultUploads(Asker):
     async def _attempt(self, opening: Opening) -> str:
         body, nonce = opening.body, Digest(self._node.ports.entropy.draw(DIGEST_BYTES))
         head = (opening.network, opening.agreement, nonce, body.result_bytes, body.log_bytes)
-        async with self._alone:
+        async with self._lock:
             status = await self._post(PostResultPart(*head, 0, b""))
             wanted = (body.result_digest, body.log_digest) if status == Status.OK else ()
             whole = b"".join([await self._held.get(digest) or b"" for digest in wanted])

@@ -270,13 +270,13 @@ class Provider(Role):
             AskLog: self.pulses.asked,
             **({EnclaveChallenge: self.enclave.challenged} if self.enclave else {}),
             **self.answers.message_handlers(),
-            Brief: self._remember,
+            Brief: self._on_brief,
             Assignment: self._assigned,
             CancelOrder: self._ordered_to_stop,
             RoundClose: self._closed,
-            RoundAbort: self._heard,
-            Opening: self._heard,
-            DeliveryAck: self._heard,
+            RoundAbort: self._on_message,
+            Opening: self._on_message,
+            DeliveryAck: self._on_message,
         }
 
     def on_inline_blob(self, sender: NodeId, data: bytes) -> None:
@@ -284,7 +284,7 @@ class Provider(Role):
         self.held.hold_inline(digest, data)
         self._job_blobs.note_inline(sender, digest)
 
-    def _remember(self, message: Message, turn: Turn) -> None:
+    def _on_brief(self, message: Message, turn: Turn) -> None:
         """Keep a brief until its assignment arrives, usually in the same envelope."""
         brief = brief_of(message.body)
         stamps = self.node.stamps.known_of((brief.job, brief.agreement, *brief.escrow.checkpoints))
@@ -318,13 +318,13 @@ class Provider(Role):
             turn.send(message.sender, build_idle_cancel_ack(order, self.node.node_id), after_save=False)
         self._received(order.agreement, message, order, turn)
 
-    def _heard(self, message: Message, turn: Turn) -> None:
+    def _on_message(self, message: Message, turn: Turn) -> None:
         value: Any = decode(message.body, VALUES[message.type_tag])
         self._received(value.agreement, message, value, turn)
 
     def _closed(self, message: Message, turn: Turn) -> None:
         if not self.earning.withholds(decode(message.body, RoundClose).agreement, message, turn):
-            self._heard(message, turn)
+            self._on_message(message, turn)
 
     def _received(self, key: bytes, message: Message, value: Value, turn: Turn) -> None:
         self.leases.step(key, lease.Received(message.sender, value, message.signed), turn)
@@ -426,12 +426,12 @@ class Provider(Role):
         if data is not None:
             self._uploads.begin(reveal.opening)
 
-    async def _post_call(self, key: bytes, wish: Post) -> None:
+    async def _post_call(self, key: bytes, post: Post) -> None:
         """Post the settlement of a contract call with its output, because the ledger applies the effects in it."""
         state = self.leases.get(key)
         data = await self.held.get(state.body.result_digest) if state and state.body else None
-        shown = msgspec.structs.replace(wish.transaction, outcome=data or b"")
-        self._post_later(key, Post(shown, wish.own))
+        shown = msgspec.structs.replace(post.transaction, outcome=data or b"")
+        self._post_later(key, Post(shown, post.own))
 
     def _check(self, key: bytes, turn: Turn) -> None:
         state, node = self.leases.live[key], self.node
@@ -488,12 +488,12 @@ class Provider(Role):
             return
         try:
             event, blobs = await self.runs.run(key, self.leases.live[key], is_wanted)
-        except Exception as fault:
-            if ends_node(fault):
+        except Exception as error:
+            if ends_node(error):
                 raise
             # Report an unexpected failure to the requester's node, so that it asks another provider.
-            self.node.fault_log.note(key, fault)
-            event, blobs = Ended(lease.Unopenable(named(fault)))
+            self.node.fault_log.note(key, error)
+            event, blobs = Ended(lease.Unopenable(named(error)))
         if event is None:
             return
 
