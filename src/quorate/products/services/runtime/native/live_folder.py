@@ -1,7 +1,6 @@
-"""A real directory in which an untrusted program writes. It is read and rewritten from outside the jail.
-
-Every step goes from an open directory to one of its names, and follows no link. Only what has changed is read, and only
-what differs is written, into the file that is there.
+"""A real directory in which an untrusted program writes, and which is read and rewritten from outside the jail.
+Entries are opened relative to a descriptor, never through a link. Only changes are read, and files are patched in
+place.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ from quorate.products.services.runtime.native.state_layers import (
 )
 
 DATA_MODE = 0o755
-"""A state has no modes, and any file may be a script."""
+"""The mode of data files. A state records no modes, and any file may be a script."""
 CODE_MODE = 0o555
 SQLITE_HEAD = b"SQLite format 3\0"
 _SAFELY = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
@@ -65,13 +64,12 @@ def _open_entry(folder: int, name: str, flags: int) -> Iterator[int]:
 
 
 class LiveFolder:
-    """Call `move` before the program runs, and `scan` once its processes are dead.
-
-    `held` has the inodes of the files that the template keeps open. A folder that `is_spoiled` has something that
-    `move` cannot undo, so the jail must be given up."""
+    """A tracked directory. Call `move` before the program runs, and `scan` once its processes are dead. `held` has the
+    inodes that the template process keeps open. If `is_spoiled`, `move` cannot restore it, so the jail must be
+    dropped."""
 
     def __init__(self, path: Path, watches: FolderWatches, room_bytes: int, ignored: Collection[str] = ()) -> None:
-        """Take over the empty directory `path`. One scan reads at most `room_bytes`, and skips the `ignored` names."""
+        """Track the empty directory `path`. One scan reads at most `room_bytes`, and skips the `ignored` names."""
         self.held: Collection[int] = ()
         self.is_spoiled = False
         self._watches = watches
@@ -92,26 +90,26 @@ class LiveFolder:
         return entry
 
     def suspect(self, path: str) -> None:
-        """Have the next scan read this file, which may have changed without a notice."""
+        """Make the next scan read this file, which may have changed without an inotify event."""
         above, _, name = path.rpartition("/")
         if isinstance(folder := self.find(above) if above else self.root, FolderRecord):
             folder.note(name, MODIFIED)
 
     def release_files(self) -> None:
-        """Take note that no file is held any more, so that the next move removes SQLite's side files."""
+        """Record that no file is held open any more, so that the next `move` removes SQLite's journal and WAL files."""
         self.held = ()
         for folder in self._with_side_files:
             folder.forget_source()
         self._with_side_files.clear()
 
     def scan(self) -> None:
-        """Bring the records up to date with the notices that were collected."""
+        """Update the records from the inotify events that were collected."""
         self._left_bytes = self._room_bytes
         if self.root.notices:
             self._scan_folder(self.root, self._top)
 
     def move(self, pieces: Pieces, layers: Layers) -> None:
-        """Make the directory show `layers`. Raises MalformedBytes, and OSError if there is no room."""
+        """Make the directory's content match `layers`. Raises MalformedBytes, or OSError if space runs out."""
         if self.root.source != layers:
             self._move_folder(pieces, self.root, self._top, layers)
 
@@ -163,7 +161,7 @@ class LiveFolder:
     def _scan_entry(
         self, folder: FolderRecord, descriptor: int, name: str, kinds: int
     ) -> FileRecord | FolderRecord | RefusedEntry | None:
-        """Return the present record of a name. It is the same object as before if the entry is untouched."""
+        """Return the current record of a name. It is the same object as before if the entry is untouched."""
         before = folder.entries.get(name)
         if kinds == CLOSED and isinstance(before, FileRecord) and before.is_database:
             return before  # SQLite opens a database for writing even to read it, and never writes through a mapping
@@ -276,7 +274,6 @@ def _write_file(pieces: Pieces, folder: int, name: str, before: FileRecord | Non
 
 
 def write_at(file: int, data: bytes, offset: int) -> None:
-    """Write all of `data` into an open file. Raises OSError."""
     rest = memoryview(data)
     while rest:
         rest = rest[os.pwrite(file, rest, offset + len(data) - len(rest)) :]
@@ -293,8 +290,8 @@ def _blank_side_file(folder: int, name: str, record: FileRecord) -> FileRecord:
 
 
 def _reset_attributes(descriptor: int, mode: int) -> int:
-    """Remove what a state does not record, and return `mode`. The shim hides a time that the app has not set."""
-    with contextlib.suppress(OSError):  # older kernels have no attributes for files in memory
+    """Reset the metadata that a state does not record; return `mode`. The determinism shim hides the new time."""
+    with contextlib.suppress(OSError):  # older kernels have no extended attributes on tmpfs
         for attribute in os.listxattr(descriptor):
             os.removexattr(descriptor, attribute)
     os.fchmod(descriptor, mode)

@@ -11,20 +11,21 @@ from quorate.model.units import Digest
 from quorate.products.services.runtime.piece_exchange import PieceFound, PiecesMade, PieceWanted
 
 IMPORT_MS = 120_000
-"""The CPU time for an import, or for the import and the migration of a start together."""
+"""The CPU time limit for an import, or, at a deployment, for the import and the migration together."""
 WALL_FACTOR = 3
-"""By the clock, the app may take this many times its CPU time, because members share their processors."""
+"""The wall-clock limit as a multiple of the CPU time limit. It is higher because processors are shared."""
 READ_GRACE_S = 1.0
-"""A read that has run for so long is ended if a write waits."""
+"""A read that has run this long is interrupted if a write is waiting."""
 INTERRUPTED = 503
-"""The `status` of such a read."""
+"""The `status` of an interrupted read."""
 
 SentFiles: TypeAlias = tuple[tuple[str, bytes], ...]
 
 
 class NativeSetup(frames.Frame, frozen=True):
-    """The first message. `files` is the folder of the release, and the jail has `room_bytes` for all of its files.
-    The inherited descriptor `write_signal` is readable while a write waits."""
+    """The first message. `files` is the release's root directory, and `room_bytes` the jail's total file space.
+    The inherited descriptor `write_signal` is readable while a write is waiting.
+    """
 
     command: JailCommand
     backend: JailBackend
@@ -36,7 +37,7 @@ class NativeSetup(frames.Frame, frozen=True):
 
 
 class RunNativeCall(frames.Frame, frozen=True):
-    """One call on the state `folder`. The harness gets `request`, and may answer with `output_bytes_max`."""
+    """Requests a call on the state `folder`. The harness gets `request`, and may output up to `output_bytes_max`."""
 
     folder: Digest
     size_bytes: int
@@ -48,8 +49,8 @@ class RunNativeCall(frames.Frame, frozen=True):
 
 
 class NativeCallEnded(frames.Frame, frozen=True):
-    """What a call has left. If `failure` has a sentence, the state is as before. A supervisor that `is_leaving` takes
-    no further call. `output` is empty unless the app has answered. The idle jail holds about `held_bytes`."""
+    """The result of a call. If `failure` is set, the state is unchanged. A supervisor that `is_leaving` accepts no
+    further call. `output` is empty unless the app has responded. The idle jail uses about `held_bytes` of memory."""
 
     folder: Digest
     size_bytes: int

@@ -1,4 +1,4 @@
-"""What a native release needs before it runs: its checks, its packages, and the command of its jail."""
+"""Prepares a native release: checks it, fetches its packages, and builds the command of its jail."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ SHIPPED_BYTES_MAX = 1024 * MIB
 IMPORT_DATE_MS = 1_767_225_600_000
 OWN_PYTHON = "/usr/local/bin/python3"
 ENVIRONMENT = (f"PWD={PROJECT}", "TMPDIR=/tmp", "FLASK_RUN_FROM_CLI=true")
-"""With the last one, `app.run()` does nothing."""
+"""The last variable turns Flask's `app.run()` into a no-op."""
 BOOT = (
     "import sys; sys.path.insert(0,'/app/.packages'); "
     "from _quorate_app.runtime.native.harness.template import main; main()"
@@ -42,7 +42,7 @@ BOOT = (
 
 
 class PackageSupply(NamedTuple):
-    """`elsewhere` gets a package that the machine's index lacks. `find_allowance` returns the cap on preparing."""
+    """A service's package source. `elsewhere` fetches what the index lacks; `find_allowance` returns the quota."""
 
     elsewhere: PackageSource | None = None
     find_allowance: Callable[[], Allowance | None] = lambda: None
@@ -66,7 +66,7 @@ def _find_file(pieces: Pieces, folder: Digest, path: str) -> Branch | None:
 
 
 def read_lock(release: Release, pieces: Pieces) -> EnvironmentLock:
-    """Return the lock of the release's packages. Raises a UserError or MalformedBytes."""
+    """Return the locked versions of the release's packages. Raises a UserError or MalformedBytes."""
     if (file := _find_file(pieces, release.files, LOCK_PATH)) is None:
         raise InvalidField(f"it has no {LOCK_PATH}", field="files", fix="deploy it with quorate serve")
     if file.size_bytes > EnvironmentLock.size_max:
@@ -77,9 +77,8 @@ def read_lock(release: Release, pieces: Pieces) -> EnvironmentLock:
 async def hold_packages(
     scripts: NativeScripts, supply: PackageSupply, release: Release, pieces: Pieces
 ) -> tuple[EnvironmentLock, contextlib.AsyncExitStack]:
-    """Fetch and prepare the release's packages. Return their lock, and a stack that keeps them from eviction.
-
-    Raises a UserError or MalformedBytes for a release that no member would take, and else a WorldError.
+    """Fetch and prepare the release's packages. Return their lock, and a stack that protects them from eviction.
+    Raises a UserError or MalformedBytes if no member would accept the release, and a WorldError for local problems.
     """
     lock = read_lock(release, pieces)
     store = scripts.store
@@ -95,7 +94,7 @@ async def hold_packages(
             await held.enter_async_context(scripts.prepare(lock, supply.elsewhere, supply.find_allowance()))
         finally:
             scripts.supervisors.close()
-        # The downloads are kept too, so that they can be lent to a new member whose index no longer has them.
+        # The downloads are kept too, so that they can be sent to a new member whose index no longer has them.
         downloads = held.enter_context(contextlib.ExitStack())
         for package in lock.packages:
             store.cache.hold_unchecked(entry_name(package.sha256), downloads)
@@ -103,7 +102,7 @@ async def hold_packages(
 
 
 async def _add_shipped_wheel(store: NativeStore, wheel: Wheel, path: Path) -> None:
-    """The store's own error names a path of this machine, and a verdict must be the same on every member."""
+    """Add a wheel to the store. Replace its error, which has a local path, with one that is equal on all members."""
     try:
         await store.files.add(wheel, path)
     except InvalidField:
@@ -112,7 +111,7 @@ async def _add_shipped_wheel(store: NativeStore, wheel: Wheel, path: Path) -> No
 
 
 def build_command(release: Release, lock: EnvironmentLock, store: NativeStore) -> JailCommand:
-    """Return the command that starts the harness. Its seed follows from the release, which a visitor does not have."""
+    """Return the command that starts the harness. Its random seed is derived from the release, which visitors lack."""
     limits = Limits(
         memory_bytes=release.memory_bytes, fuel=FUEL_MAX, run_ms=release.run_ms, log_bytes=MESSAGE_LOG_BYTES_MAX
     )

@@ -49,32 +49,32 @@ from quorate.products.services.runtime.runner_interface import IMPORT_FAILED, Ap
 
 SUPERVISOR = (*PYTHON, "-X", "utf8", "-m", "quorate.products.services.runtime.native.supervisor")
 RELEASES_KEPT = 2
-"""The present release, and the one before it or on trial."""
+"""The current release, and either the previous one or one in a trial run."""
 IDLE_S_MIN = 900.0
-"""An import takes seconds, so a native app sleeps later than one with an image."""
+"""The minimum idle time before an app is stopped. It is long because a new import takes seconds."""
 CALL_FILES_BYTES = 160 * MIB
-"""Room for the largest request and the largest reply."""
+"""Space for the largest request and the largest reply."""
 TRIES_MAX = 3
-"""The supervisor tries a call in its template, and then in two new ones."""
+"""The supervisor tries a call in its current template process, and then in up to two new ones."""
 READ_TRIES_MAX = 2
-"""So often a read may be ended for a write. The gateway then asks another member."""
+"""How many times a read is tried if writes keep interrupting it. The gateway then queries another member."""
 
 
 class ReadInterrupted(WorldError):
-    """A slow read was ended for a write."""
+    """A slow read was interrupted for a write."""
 
 
 class NativeMachine(NamedTuple):
-    """What the native apps of one machine share. A provider counts their memory in `residents`."""
+    """The resources that the native apps of one machine share. A provider counts their memory in `residents`."""
 
     settings: PoolSettings
     scripts: NativeScripts
     residents: ResidentMemory | None = None
 
     def lacks(self, release: Release) -> str:
-        """Return why this machine cannot run the release, or an empty text."""
+        """Return why this machine cannot run the release, or ""."""
         if release_fault(release):
-            return ""  # the trial says what is wrong with the release itself
+            return ""  # `trial` reports errors in the release itself
         if isinstance(self.scripts, OfferedScripts):
             if not self.scripts.capabilities:
                 return self.scripts.lack or "the native runtime is not offered here"
@@ -93,7 +93,7 @@ class NativeMachine(NamedTuple):
 
 
 class NativeApp:
-    """One release, with its packages and its supervisor. Whoever talks to the supervisor holds one of the `turns`."""
+    """One release, with its packages and its supervisor. Callers must hold `turns` while they use the supervisor."""
 
     def __init__(self, release: Release, machine: NativeMachine, supply: releases.PackageSupply) -> None:
         self.turns = CallTurns()
@@ -113,9 +113,8 @@ class NativeApp:
         self._is_closed = False
 
     async def prepare(self, pieces: Pieces) -> str:
-        """Get the packages, and return why the release can never start, or an empty text. Raises WorldError.
-
-        The work goes on if the caller gives up. Otherwise a slow member would begin again for each call.
+        """Fetch the packages, and return why the release can never start, or "". Raises WorldError.
+        The work continues if the caller is cancelled. Otherwise a slow member would start over for each call.
         """
         self._require_open()
         task = self._preparing
@@ -143,7 +142,7 @@ class NativeApp:
         try:
             ended = await self._ask_with_retry(order, pieces)
         except BaseException:
-            self.end_process()  # its answer would reach the next caller
+            self.end_process()  # or its response would reach the next caller
             raise
         self._resident.held_bytes = ended.held_bytes
         if ended.is_leaving:
@@ -158,7 +157,7 @@ class NativeApp:
         return end
 
     def end_process(self) -> None:
-        """End the supervisor, and with it all processes of the app. The next call starts another."""
+        """Stop the supervisor, and with it all processes of the app. The next call starts a new one."""
         if self._idle is not None:
             self._idle.cancel()
         self.process = None
@@ -167,7 +166,7 @@ class NativeApp:
             self._machine.residents.forget(self._resident)
 
     async def close(self) -> None:
-        """End it for good, also during a call, and release its packages."""
+        """Stop the app permanently, even during a call, and release its packages."""
         self._is_closed = True
         self.end_process()
         if self._preparing is not None:
@@ -180,7 +179,7 @@ class NativeApp:
             raise WorldError("the service's processes were stopped while a request still needed them", field="service")
 
     async def _require_intact_packages(self) -> None:
-        """Raise WorldError if files of the runtime or the packages were deleted. The next call makes them again."""
+        """Raise WorldError if files of the runtime or the packages were deleted. The next call recreates them."""
         assert self._lock is not None
         store = self._machine.scripts.store
         name = store.name_entry(self._lock)
@@ -207,7 +206,7 @@ class NativeApp:
         return ""
 
     async def _ask_with_retry(self, order: RunNativeCall, pieces: Pieces) -> NativeCallEnded:
-        """A supervisor may have died while it was idle, so a second one gets the same call."""
+        """Send a call, and retry once with a new supervisor, because the old one may have died while idle."""
         if order.size_bytes > self._state_room_bytes:
             self.end_process()
         reason = ""
@@ -234,7 +233,7 @@ class NativeApp:
         assert self._lock is not None
         command = releases.build_command(release, self._lock, scripts.store)
         self._state_room_bytes = max(release.state_bytes, state_bytes)
-        # A start shows the shipped files twice. What a call adds to the files counts towards its memory.
+        # During a start, the release's files exist twice (/app and /release). New files count as the call's memory.
         given_bytes = 2 * self._shipped_bytes + self._state_room_bytes + CALL_FILES_BYTES
         room_bytes = given_bytes + release.memory_bytes
         group = None
@@ -250,7 +249,7 @@ class NativeApp:
         await self._ask(setup, frames.WorkerReady, pieces)
 
     async def _ask(self, order: frames.Frame, kind: type[frames.Frame], pieces: Pieces) -> Any:
-        """Return the supervisor's answer, and exchange chunks with it meanwhile. Raises OSError and WorldError."""
+        """Return the supervisor's response, exchanging chunks with it meanwhile. Raises OSError or WorldError."""
         process = self.process
         if process is None:
             raise ConnectionError("its supervisor was stopped")
@@ -269,7 +268,7 @@ class NativeApp:
 
 
 def _build_order(state: AppState, call: AppCall, migrate: str, pieces: Pieces) -> RunNativeCall:
-    """Return the order for a call. The harness gets one line of JSON, and then the body. Raises WorldError."""
+    """Encode a call for the supervisor. The harness gets one line of JSON, and then the body. Raises WorldError."""
     head = {
         "time_ms": call.time_ms,
         "seed": call.seed.hex(),
@@ -289,7 +288,7 @@ def _build_order(state: AppState, call: AppCall, migrate: str, pieces: Pieces) -
 
 
 def _build_end(ended: NativeCallEnded, call: AppCall, before: AppState, fuel: int) -> AppEnd:
-    """Return the end of a call. Only a message with a valid reply other than 500 changes the state."""
+    """Return the result of a call. Only a message with a valid reply other than 500 changes the state."""
     failure, status = ended.failure, ended.status
     if ended.output or not failure:
         try:
@@ -299,7 +298,7 @@ def _build_end(ended: NativeCallEnded, call: AppCall, before: AppState, fuel: in
             failure, status = stop.reason or too_long, 500
         else:
             after = AppState(ended.folder, ended.size_bytes)
-            if reply.status == 500:  # a framework has caught the failure
+            if reply.status == 500:  # a framework caught an exception, so discard the writes
                 return AppEnd(reply, before, fuel, ended.log)
             if not failure and call.is_read:
                 wrote = after != before or bool(ended.events or ended.letters)
@@ -316,14 +315,14 @@ class NativeApps:
     def __init__(self, machine: NativeMachine, supply: releases.PackageSupply | None = None) -> None:
         self._supply = supply or releases.PackageSupply()
         self.apps: dict[Release, NativeApp] = {}
-        """The one that was used last comes last."""
+        """The apps by release, least recently used first."""
         self._machine = machine
 
     def lacks(self, release: Release) -> str:
         return self._machine.lacks(release)
 
     async def trial(self, release: Release, pieces: Pieces) -> str:
-        """The import depends on the state, so only the call that `is_start` tries it."""
+        """Prepare the packages only. The import depends on the state, so the call that `is_start` tests it."""
         async with self._use(release) as app:
             return await app.prepare(pieces)
 
@@ -345,14 +344,14 @@ class NativeApps:
         return ends
 
     async def close(self) -> None:
-        """Calls that are under way raise WorldError."""
+        """Stop all apps. Calls that are in progress raise WorldError."""
         apps = list(self.apps.values())
         self.apps.clear()
         await asyncio.gather(*(app.close() for app in apps))
 
     @contextlib.asynccontextmanager
     async def _use(self, release: Release) -> AsyncIterator[NativeApp]:
-        """A start leaves out a migration that has run before, and must still draw the numbers of the template."""
+        """Yield the release's app. `migrate` is ignored, so that skipping a migration does not change the seed."""
         key = replace(release, migrate="") if release.migrate else release
         app = self.apps[key] = self.apps.pop(key) if key in self.apps else NativeApp(key, self._machine, self._supply)
         app.users += 1
@@ -365,11 +364,8 @@ class NativeApps:
 
 
 class CallTurns:
-    """The order in which the calls of one native app get its supervisor. Reads are free, so they must not stall
-    writes.
-
-    Runs one call at a time. A write goes ahead of all waiting reads.
-    """
+    """A lock for a native app's supervisor. Writes go ahead of waiting reads, which are free and must not stall
+    them."""
 
     def __init__(self) -> None:
         self._is_taken = False
@@ -379,7 +375,6 @@ class CallTurns:
 
     @contextlib.asynccontextmanager
     async def take(self, *, is_read: bool) -> AsyncIterator[None]:
-        """Wait for the turn, and hold it."""
         self._count_writes(int(not is_read))
         try:
             while self._is_taken or (is_read and self._waiting_writes):
@@ -396,7 +391,7 @@ class CallTurns:
 
     @contextlib.contextmanager
     def open_signal(self) -> Iterator[int]:
-        """Yield a descriptor for the supervisor, which is readable for as long as a write waits."""
+        """Yield a descriptor for the supervisor, which is readable for as long as a write is waiting."""
         signal = self._signal = os.eventfd(int(self._waiting_writes > 0), os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         try:
             yield signal
