@@ -69,9 +69,9 @@ class AppStore:
         known = runtime_of(release.runtime or b"")
         if release.kind == "site" or release_fault(release):
             return ""  # `trial` reports errors in the release itself
-        if release.memory_bytes > (most := self.settings.memory_bytes_max):
+        if release.memory_bytes > (cap := self.settings.memory_bytes_max):
             return (
-                f"the app requests {release.memory_bytes // MIB} MiB of memory, but this machine allows {most // MIB} "
+                f"the app requests {release.memory_bytes // MIB} MiB of memory, but this machine allows {cap // MIB} "
                 "MiB"
             )
         if known is not None and not self._runtimes.has(known):

@@ -106,8 +106,8 @@ async def _add_shipped_wheel(store: NativeStore, wheel: Wheel, path: Path) -> No
     try:
         await store.files.add(wheel, path)
     except InvalidField:
-        said = f"the shipped {wheel.file_name} is not the file that its lock names"
-        raise InvalidField(said, field="wheels", fix="lock the packages again") from None
+        text = f"the shipped {wheel.file_name} is not the file that its lock names"
+        raise InvalidField(text, field="wheels", fix="lock the packages again") from None
 
 
 def build_command(release: Release, lock: EnvironmentLock, store: NativeStore) -> JailCommand:

@@ -85,10 +85,10 @@ class NativeMachine(NamedTuple):
         makers = ("", host_requirements.maker())
         if release.native_entry not in (one.entry(maker) for one in EDITIONS if one.has_starter for maker in makers):
             return "the app needs another edition of the native runtime; use the release of Quorate that deployed it"
-        most = self.settings.memory_bytes_max
+        cap = self.settings.memory_bytes_max
         for what, size_bytes in (("memory", release.memory_bytes), ("state in memory", release.state_bytes)):
-            if size_bytes > most:
-                return f"the app requests {size_bytes // MIB} MiB of {what}, but this machine allows {most // MIB} MiB"
+            if size_bytes > cap:
+                return f"the app requests {size_bytes // MIB} MiB of {what}, but this machine allows {cap // MIB} MiB"
         return ""
 
 
@@ -192,17 +192,17 @@ class NativeApp:
 
     async def _hold_packages(self, pieces: Pieces) -> str:
         release, machine = self._release, self._machine
-        if fault := release_fault(release):
-            return fault
+        if error := release_fault(release):
+            return error
         if lack := machine.lacks(release):
             raise WorldError(lack, field="service")
         try:
             self._shipped_bytes = releases.measure_shipped_bytes(release, pieces)
             self._lock, self._packages = await releases.hold_packages(machine.scripts, self._supply, release, pieces)
-        except (UnknownBlob, OSError, QuotaReached) as fault:
-            raise WorldError(f"the app cannot be prepared now: {fault}", field="service") from None
-        except (UserError, MalformedBytes) as fault:
-            return f"the program cannot be used: {fault}"
+        except (UnknownBlob, OSError, QuotaReached) as error:
+            raise WorldError(f"the app cannot be prepared now: {error}", field="service") from None
+        except (UserError, MalformedBytes) as error:
+            return f"the program cannot be used: {error}"
         return ""
 
     async def _ask_with_retry(self, order: RunNativeCall, pieces: Pieces) -> NativeCallEnded:
@@ -215,8 +215,8 @@ class NativeApp:
                 if self.process is None:
                     await self._start_process(order.size_bytes, pieces)
                 ended: NativeCallEnded = await self._ask(order, NativeCallEnded, pieces)
-            except OSError as fault:
-                reason = str(fault) or "it timed out"
+            except OSError as error:
+                reason = str(error) or "it timed out"
                 self.end_process()
                 self._require_open()
             else:
@@ -256,15 +256,15 @@ class NativeApp:
         process.send(order)
         longest_s = TRIES_MAX * WALL_FACTOR * (IMPORT_MS + self._release.run_ms) / 1000
         async with asyncio.timeout(self._machine.settings.start_s + longest_s):
-            while not isinstance(said := await process.receive(FromNativeSupervisor), kind):
-                if isinstance(said, PieceWanted):
-                    process.send(find_piece(said, pieces))
-                elif isinstance(said, PiecesMade):
-                    for piece in said.pieces:
+            while not isinstance(reply := await process.receive(FromNativeSupervisor), kind):
+                if isinstance(reply, PieceWanted):
+                    process.send(find_piece(reply, pieces))
+                elif isinstance(reply, PiecesMade):
+                    for piece in reply.pieces:
                         pieces.put(piece)
                 else:
-                    raise ConnectionError(said.message)
-        return said
+                    raise ConnectionError(reply.message)
+        return reply
 
 
 def _build_order(state: AppState, call: AppCall, migrate: str, pieces: Pieces) -> RunNativeCall:
@@ -278,8 +278,8 @@ def _build_order(state: AppState, call: AppCall, migrate: str, pieces: Pieces) -
     }
     try:
         request = json.dumps(head).encode() + b"\n" + read_body(call.request, pieces)
-    except UnknownBlob as fault:
-        raise WorldError(f"the body of the request is missing: {fault}", field="service") from None
+    except UnknownBlob as error:
+        raise WorldError(f"the body of the request is missing: {error}", field="service") from None
     output_bytes_max = HEADERS_BYTES_MAX + cgi.body_bytes_max(call)
     migration = migrate if call.is_start else ""
     return RunNativeCall(
@@ -337,8 +337,8 @@ class NativeApps:
     ) -> list[AppEnd]:
         ends: list[AppEnd] = []
         async with self._use(release) as app, app.turns.take(is_read=all(call.is_read for call in calls)):
-            if fault := await app.prepare(pieces):
-                return [AppEnd(sentence(500, f"{IMPORT_FAILED}{fault}"), state)] * len(calls)
+            if reason := await app.prepare(pieces):
+                return [AppEnd(sentence(500, f"{IMPORT_FAILED}{reason}"), state)] * len(calls)
             for call in calls:
                 ends.append(await app.run(ends[-1].state if ends else state, call, release.migrate, pieces))
         return ends
