@@ -28,11 +28,11 @@ log = logging.getLogger("quorate.agent")
 
 SEEN, UNFOLLOWED = "event", "unfollowed case"
 CONFLICTS_KEPT = 8
-"""For one event. More of them prove nothing new."""
+"""The number of conflicting versions kept of one event. More would prove nothing new."""
 
 
 class SeenEvent(msgspec.Struct, frozen=True):
-    """`case` is empty if the condition was not met. `conflicts` are other contents that came under the same id."""
+    """A received event. `case` is "" if the condition was not met; `conflicts` are other contents with its id."""
 
     content: FileName
     clause: str
@@ -41,7 +41,7 @@ class SeenEvent(msgspec.Struct, frozen=True):
 
 
 class Intake:
-    """An event is known by the name of the clause, so a new version starts its case again only by `take_over`."""
+    """Starts each event's case once per clause name. A newer version can restart it only through `take_over`."""
 
     def __init__(self, tools: AgentContext, text_store: TextStore, cases: Cases) -> None:
         self._tools, self._text_store, self._cases = tools, text_store, cases
@@ -49,7 +49,7 @@ class Intake:
         cases.watchers.append(self._follow)
 
     async def take(self, envelope: bytes) -> EventAnswer:
-        """Nothing is written unless a sender that a clause names has signed the event."""
+        """Process a signed event. Nothing is written unless its signer is a sender that a clause lists."""
         event, now_ms = opened_event(envelope, self._tools.resolve), self._tools.now_ms()
         takers = self._takers(event, now_ms)
         seen = [(clause, known) for clause, _ in takers if (known := self._seen(clause, event))]
@@ -63,7 +63,7 @@ class Intake:
         return EventAnswer(event.source, event.id, tuple(effects))
 
     def _takers(self, event: Event, now_ms: int) -> list[tuple[Clause, bool]]:
-        """The clauses that take the event, and whether it starts a case of each. Raises BadEvent if there are none."""
+        """Return the clauses that accept the event, each with whether it starts a case. Raise BadEvent if none does."""
         takers, faults = list[tuple[Clause, bool]](), list[BadEvent]()
         clauses = (
             each for each in self._text_store.standing_clauses() if each.on.senders and each.on.source == event.source
@@ -129,13 +129,13 @@ class Intake:
         self._tools.journal.add(rows=[Row(SEEN, _key(clause, event), msgspec.msgpack.encode(seen))])
 
     def successor(self, case: CaseState) -> str:
-        """The newest case of the same event, if that is another one."""
+        """Return the id of the newest case of the same event, or "" if that is this case."""
         row = self._tools.journal.load(SEEN, _row_key(*occasion_of(case.start)))
         newest = msgspec.msgpack.decode(row, type=SeenEvent).case if row else ""
         return "" if newest == case.id else newest
 
     def take_over(self, old: CaseState) -> str:
-        """Starts the event of a failed case under the version that stands. Raises InvalidField, BadEvent and Gone."""
+        """Restart a failed case's event under the clause's current version. Raise InvalidField, BadEvent or Gone."""
         before, now_ms = self._text_store.clause(old.start.clause), self._tools.now_ms()
         clause = next((one for one in self._text_store.standing_clauses() if one.name == before.name), before)
         if newest := self.successor(old):
@@ -161,7 +161,7 @@ class Intake:
         return new.id
 
     def _require_due(self, clause: Clause, files: CaseFiles, old: CaseState) -> None:
-        """Raises BadEvent unless the event would have started `clause` when it first came."""
+        """Raise BadEvent unless the event would have started `clause` when it first arrived."""
         first, event = old.start, files.event
         while first.takes_over:
             first = self._cases.named(first.takes_over).start
@@ -174,7 +174,7 @@ class Intake:
                 f"the event does not start {clause.id}: {answer_words(clause, event, met=False)}", field="event"
             )
 
-    # Events that the agent writes itself. Nobody could send them again, so a full queue does not refuse them.
+    # Events that the agent creates itself. They bypass the queue limit, because no sender could retry them.
 
     def _begin_own(self, clause: Clause, event: Event) -> None:
         if self._seen(clause, event) is None:
@@ -184,7 +184,7 @@ class Intake:
         self._next_run_ms.clear()
 
     def start_due(self) -> None:
-        """Starts the runs of schedules, and the cases that a fault of the disk has kept from following another."""
+        """Start the scheduled runs that are due, and the follow-up cases that a disk error has delayed."""
         for key, row in list(self._tools.store.scan(UNFOLLOWED)):
             self._tools.journal.add(rows=[Row(UNFOLLOWED, key, None)])
             self._start_after(msgspec.msgpack.decode(row, type=CaseState))
@@ -196,7 +196,7 @@ class Intake:
                 self._next_run_ms[clause.digest] = triggers.next_run_ms(clause, now_ms) or 2**63
 
     def _start_run(self, clause: Clause, published_ms: int, now_ms: int) -> None:
-        """A fault of one clause must not end the agent."""
+        """Start a scheduled run. An error is only logged, so that one clause cannot stop the agent."""
         try:
             if event := triggers.due_event(clause, published_ms, now_ms):
                 self._begin_own(clause, event)
@@ -213,7 +213,7 @@ class Intake:
             if (clause.on.kind, clause.on.source) != ("after", before.name):
                 continue
             try:
-                # It bears the time of the first event, so that two agents write the same bytes.
+                # Use the time of the original event, so that two agents produce the same bytes.
                 files = CaseFiles(self._tools, before, case)
                 if event := triggers.after_event(
                     clause, before, case.id, case.end or "", files.event.at_ms, files.seen

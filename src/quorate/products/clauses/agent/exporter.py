@@ -1,4 +1,4 @@
-"""Gathers what the export of a case needs. A private file leaves only if the wish names its step."""
+"""Collects the contents of a case's export. A private file is included only if the request discloses its step."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ class Exporter(ExportHandler):
         self._scanned = 0
 
     async def export(self, caller: Caller, wish: ExportWish) -> bytes:
-        """Anchors the log first, if the case has entries that no anchor covers."""
+        """Return a case's export as a zip file. The log is anchored first if no anchor covers the case's entries."""
         tools, chain = self._tools, self._chain(self._cases.named(wish.case))
         await tools.journal.saved()
         case, last = chain[0], chain[0].entries[-1]
         disclosed = disclosed_files(self._cases.entries(case), wish.disclose.split(",") if wish.disclose else ())
         if disclosed and (withheld := withheld_from(caller, tools, self._cases.entries(case))):
-            # The input of one sealed step may be the result of another.
+            # Refuse if any result is withheld, because one sealed step's input may be another's result.
             said = f"reading a sealed result of this case is {min(withheld.values())}"
             raise NotAllowed(said, field="disclose", fix="omit --disclose, or ask the node's operator for access")
         secret = self._archive_secret() if wish.archive else b""
@@ -65,18 +65,18 @@ class Exporter(ExportHandler):
         try:
             return exported(records, case.id, backing, secret)
         except _Deleted as name:
-            await self._auditor.file(str(name))  # its error has the date of the deletion
+            await self._auditor.file(str(name))  # raises an error with the date of the deletion
             raise Gone(
                 f"the agent no longer stores the file {name}", field="case", fix="use an earlier export"
             ) from None
 
     def _chain(self, case: CaseState) -> list[CaseState]:
-        """The case, and those that have led to it."""
+        """Return the case and the earlier cases that led to it."""
         earlier = case.start.event_id if case.start.trigger == "after" else case.start.takes_over
         return [case, *(self._chain(self._cases.named(earlier)) if earlier else ())]
 
     async def _texts_for(self, chain: list[CaseState]) -> list[int]:
-        """The entries of every policy and order, and of every version of these clauses."""
+        """Return the log indexes of the entries for all policies, orders, and versions of the chain's clauses."""
         while (left := self._tools.journal.size - self._scanned) > 0:
             entries = self._tools.journal.read(self._scanned, min(ENTRIES_IN_A_TURN, left))
             for place, data in enumerate(entries, self._scanned):
@@ -99,4 +99,4 @@ class Exporter(ExportHandler):
 
 
 class _Deleted(Exception):
-    """Leaves the check, which would report a file that is gone as a broken link."""
+    """Aborts the export's self-check, which would otherwise report a deleted file as a broken link."""

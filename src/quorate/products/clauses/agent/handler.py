@@ -1,4 +1,4 @@
-"""Answers the endpoints for signed texts, events and cases. No answer tells of anything that is not saved."""
+"""Serves the endpoints for signed texts, events and cases. Responses report only state that is already saved."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Keeps the log of an agent: takes the entries from the journal, anchors them on the ledger, and serves them.
+"""Maintains an agent's audit log: copies entries from the journal, anchors them on the ledger, and serves them.
 
-Store and log may come back from an old copy. The log would then give other entries the places of those that it has
-lost. So it compares itself with its last anchor before it takes an entry, and the agent does not start if they differ.
+A log that was restored from an old backup would reuse the indexes of its lost entries. So the log is compared with its
+last anchor before it accepts a new entry, and the agent does not start if they differ.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ log = logging.getLogger("quorate.agent")
 KEY_FILE = "log.key"
 BATCH_ENTRIES = 4_096
 GATHER_S = 1.0
-"""Entries of this span share the syncs of one append. They are durable in the journal already."""
+"""Entries are collected for this long, so that one disk sync covers them. They are already durable in the journal."""
 ANCHOR_EVERY_S = 60.0
 AGAIN_S = 2.0
 _RESTORE = "restore the newest backup of the agent's directory, or start an agent with another name"
@@ -41,7 +41,7 @@ T = TypeVar("T")
 
 
 class LogWriter(LogHandler):
-    """`log` may lag behind the journal: call `flush` to close the gap."""
+    """Writes and serves the audit log. `log` may lag behind the journal until `flush` is called."""
 
     def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
@@ -58,7 +58,7 @@ class LogWriter(LogHandler):
         self._anchoring = asyncio.Lock()
 
     async def open(self) -> None:
-        """Call it before any part adds an entry. Raises LogForked and BrokenLog."""
+        """Open and verify the log, before any entry is added. Raise LogForked or BrokenLog."""
         tools, journal = self._tools, self._tools.journal
         if len(self.log) > journal.size:
             said = f"the audit log has {len(self.log):,} entries, but the agent's database has only {journal.size:,}"
@@ -81,25 +81,25 @@ class LogWriter(LogHandler):
             duties.create_task(self._keep_anchoring())
 
     def flush(self) -> None:
-        """Appends all entries that the journal has saved."""
+        """Append all entries that the journal has saved."""
         journal = self._tools.journal
         while (size := len(self.log)) < journal.size:
             self.log.append(size, journal.read(size, min(BATCH_ENTRIES, journal.size - size)))
 
     async def anchor_of(self, index: int) -> AnchorProof:
-        """The oldest anchor that covers this entry. Anchors the log now if it has none."""
+        """Return the proof of the oldest anchor that covers this entry, anchoring the log now if there is none."""
         async with self._anchoring:
             if self.anchored_at(index) is None:
                 await self._anchor()
         return self._proof(self._anchored_sizes[bisect_right(self._anchored_sizes, index)])
 
     def anchored_at(self, index: int) -> Anchored | None:
-        """The oldest anchor that covers this entry, without its proof."""
+        """Return the oldest anchor that covers this entry, without its proof, or None."""
         place = bisect_right(self._anchored_sizes, index)
         return _event(self._proof(self._anchored_sizes[place])) if place < len(self._anchored_sizes) else None
 
     async def check_anchor(self) -> None:
-        """Raises LogForked if the ledger has another history, or has lost an anchor whose proof lies here."""
+        """Raise LogForked if the ledger has another history, or has lost an anchor whose proof is stored here."""
         proven_size = self._anchored_size
         if (size := await self._compare_with_ledger()) < proven_size:
             raise LogForked(
@@ -166,7 +166,7 @@ class LogWriter(LogHandler):
 
     async def _anchor(self) -> None:
         tools = self._tools
-        old_size = await self._compare_with_ledger()  # an earlier anchor may have arrived, while its answer was lost
+        old_size = await self._compare_with_ledger()  # an earlier anchor may have succeeded with its response lost
         self.flush()
         head, growth = self.log.head(), self.log.growth(old_size)
         anchor = Anchor(tools.network, log_id(self.log.key), head.size, Digest(head.root), growth)
@@ -179,7 +179,7 @@ class LogWriter(LogHandler):
             await self._anchor()
 
     async def _compare_with_ledger(self) -> int:
-        """The size of the last anchor. Raises LogForked unless the log continues it."""
+        """Return the log size at the ledger's last anchor. Raise LogForked unless the log continues that anchor."""
         name = logs.LogName(self._tools.owner.node_id.hex(), log_id(self.log.key).hex())
         try:
             return self._keep(await self._tools.client.api.ask(logs.last_anchor, name))

@@ -1,5 +1,5 @@
-"""The last step of a case: the agent asks for a payment, and waits for it. It cannot move the money itself.
-It believes only receipts and the ledger."""
+"""The last step of a case: the agent requests a payment, and waits for it. It cannot move the money itself, and trusts
+only receipts and the ledger."""
 
 from __future__ import annotations
 
@@ -42,13 +42,14 @@ from quorate.texts.cel import Fault
 
 TRANSFERS = "transfer"
 OTHER_RECEIPTS_MS, PAYING_RECEIPT_MS = 600_000, DAY_MS
-"""How long a paid case waits for the receipts of the earlier votes, and for that of the vote that has paid."""
+"""How long a paid case waits for the receipts of the earlier votes, and for that of the vote that released the
+money."""
 
 
 def payment_asked(
     case: CaseState, step: Step, event: Event, outputs: Outputs, entries: Sequence[bytes], now_ms: int
 ) -> PaymentAsked | StepGivenUp:
-    """What happens to a run in the stage `asking`. `entries` are all that the case has until now."""
+    """Return the event for a run in the stage `asking`. `entries` are all of the case's entries so far."""
     amount = amount_of(step, event, outputs)
     if isinstance(amount, Fault):
         is_private = any(output.private for output in case.outputs.values())
@@ -66,7 +67,7 @@ def payment_asked(
 
 
 def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld | StepGivenUp:
-    """What the ledger's state means for a run in the stage `owed`."""
+    """Return the event for a run in the stage `owed`, given the cover contract's state on the ledger."""
     assert run.asked is not None
     payout, name = payout_of(run.asked), run.step.name
     if refusal := cover.refusal(payout):
@@ -85,7 +86,7 @@ def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld 
 
 
 class Payer:
-    """Does the work of the stages `asking` and `owed`. Approvals reach the case from the handler for witnesses."""
+    """Handles the stages `asking` and `owed`. Approvals arrive through the handler for witnesses."""
 
     def __init__(self, tools: AgentContext, text_store: TextStore, cases: Cases) -> None:
         self._tools, self._text_store, self._cases = tools, text_store, cases
@@ -103,19 +104,19 @@ class Payer:
         case = self._cases.apply(case.id, WitnessesCounted(len(cover.terms.witnesses)))
         files, entries = CaseFiles(self._tools, clause, case), list(map(self._tools.journal.entry, case.entries))
         asked = payment_asked(case, step, files.event, files.seen, entries, self._tools.now_ms())
-        # A request would use up the event's claim: no newer version could take the case over.
+        # Fail before requesting what the cover would refuse. After a request, no newer version could take over.
         if isinstance(asked, PaymentAsked) and not cover.paid((payout := payout_of(asked)).event):
             return StepGivenUp(step.name, "failed", refusal) if (refusal := cover.refusal(payout)) else asked
         return asked
 
     async def terms(self, contract: str) -> CoverTerms:
-        """They never change, so the ledger is asked once."""
+        """Return a cover's terms. They never change, so they are cached."""
         if contract not in self._terms:
             self._terms[contract] = (await read_cover(self._tools.client, contract)).terms
         return self._terms[contract]
 
     async def take(self, case: CaseState, run: StepRun, witness: str, receipt: Receipt) -> None:
-        """Records an approval that its receipt proves. Call `terms` first. Raises BadCommitment."""
+        """Record an approval that its receipt proves, or raise BadCommitment. Call `terms` first."""
         tools, asked = self._tools, run.asked
         assert asked is not None
         approval = self._proven(asked, witness, receipt)
@@ -129,8 +130,8 @@ class Payer:
         await tools.journal.saved()
 
     async def take_late(self, case: CaseState, attempt: int, witness: str, receipt: Receipt) -> bool:
-        """For an attempt that is owed no more. The ledger knows no rewinds, so its vote may have paid all the same.
-        Only such a vote is recorded. Raises BadCommitment."""
+        """Record a late approval if it moved money, and return whether it did. The ledger ignores rewinds, so a vote
+        for an abandoned attempt may still have paid. Raise BadCommitment for an invalid receipt."""
         tools, entries = self._tools, self._cases.entries(case)
         own = [one for one in entries if isinstance(one, PaymentAsked | PaymentMade) and one.attempt == attempt]
         if not own or not isinstance(asked := own[-1], PaymentAsked):
@@ -146,7 +147,7 @@ class Payer:
         return True
 
     def close_paid(self, case: CaseState) -> None:
-        """Records a proven transfer now, and waits no longer for the receipts of the earlier votes."""
+        """Record a proven transfer now, without waiting for the receipts of the earlier votes."""
         for run in case.runs:
             if run.asked and (made := self._transfer(run.asked)):
                 self._cases.apply(case.id, made)
@@ -160,7 +161,7 @@ class Payer:
         return approval
 
     async def collect(self, case: CaseState, run: StepRun) -> StepHeld | StepGivenUp | PaymentMade | None:
-        """A witness that keeps its receipt to itself must not keep a paid case open for ever."""
+        """Check an owed payment on the ledger. Timeouts stop a withheld receipt from keeping a paid case open."""
         asked, now_ms = run.asked, self._tools.clock.monotonic_ms()
         assert asked is not None
         cover = await read_cover(self._tools.client, asked.contract)

@@ -1,7 +1,7 @@
-"""Asks the policies of this machine before each step of a case, and makes the entry that records their decision.
+"""Evaluates this machine's policies before each step of a case, and builds the log entry for their decision.
 
-The question is kept beside the log, so that `compare` can put it to another policy. The node and the client ask the
-same policies again when the job is submitted and when its key is wrapped.
+The facts (the *question*) are stored with the log, so that `compare` can replay them against another policy. The node
+and the client evaluate the same policies again when the job is submitted and when its key is wrapped.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Judge(PolicyHistory):
         self._trust_store = TrustStore(tools.folder.parents[1])
 
     async def judge(self, case: CaseState, run: StepRun, draft: Draft | None) -> Judged:
-        """A payment has no draft. It is no job of the agent: the witnesses judge it by their own policies."""
+        """Decide on a step. A payment has no draft, because the witnesses judge it by their own policies."""
         heading = case.heading(run.step.name, self._tools.now_ms())
         at_ms = heading["at_ms"]
         book = self._policies.book() if draft else Rulebook()
@@ -72,8 +72,7 @@ class Judge(PolicyHistory):
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
 
     def _demanded(self, case: CaseState, run: StepRun, at_ms: int) -> list[bytes]:
-        """The evidence bundles of what the clause demands of its programs. Raises BadCredential or
-        RevokedCredential."""
+        """Return evidence of the credentials that the clause requires. Raise BadCredential or RevokedCredential."""
         clause = self._text_store.clause(case.start.clause)
         if not any(demands_at(clause, step := clause.step(run.step.name))):
             return []
@@ -89,7 +88,7 @@ class Judge(PolicyHistory):
         return await self._policies.question(job, book.issuers) if book else ProvenQuestion(JobQuestion(job, 0, ()))
 
     async def check(self, text: bytes) -> PolicyVerdict:
-        """In a thread, because many rules take seconds, and the cases must go on."""
+        """Check a policy for conflicts and warnings, in a thread, because many rules can take seconds."""
         policy = read_policy(text)
         async with self._one_check:
             report = await asyncio.to_thread(reviewed, policy)
@@ -103,7 +102,7 @@ class Judge(PolicyHistory):
         return TriedPolicy(policy.id, tuple(places))
 
     async def compare(self, text: bytes) -> PolicyComparison:
-        """Makes each decision of the log again: by the texts that stood then, and with this policy among them."""
+        """Replay each logged decision under the policies of its time, with and without this policy."""
         policy, envelopes = read_policy(text), dict[str, str]()
         changes = deque[PolicyChange](maxlen=CHANGES_SHOWN)
         decisions = changed = gone = without_offers = 0

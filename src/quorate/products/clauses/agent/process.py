@@ -1,5 +1,4 @@
-"""Runs one agent: `python -m quorate.products.clauses.agent.process HOME/agents/NAME/config.json`. SIGTERM and SIGINT
-stop it."""
+"""Runs one agent until SIGTERM or SIGINT. The only argument is the path HOME/agents/NAME/config.json."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Asks the policy's rules for reading before the agent shows the result of a sealed step.
+"""Applies the policies' read rules before the agent shows the result of a sealed step.
 
-The node asks them about its jobs, but it cannot see what the agent answers. The outputs of public steps lie beside the
-log, which anybody may read.
+The node applies them to its jobs, but cannot see the agent's responses. The outputs of public steps need no check,
+because they are stored with the log, which anyone may read.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.receipt.parsed_receipt import ParsedReceipt
 
 
 def withheld_from(caller: Caller, tools: AgentContext, entries: Iterable[Entry]) -> dict[str, str]:
-    """The sealed jobs among these entries whose results the caller may not read, each with the reason."""
+    """Return the sealed jobs among these entries whose results the caller may not read, each with the reason."""
     if caller.via == "socket" or not (book := tools.client.policies.book()).enforced:
         return {}
     reader = reader_facts(caller, book, tools.trust_folder.of_person, tools.now_ms())

@@ -1,7 +1,7 @@
-"""Repeats a step from the kept files, and compares the two outputs.
+"""Reruns a step from the stored files, and compares the two outputs.
 
-The guest's random numbers follow from program and input. Its clock begins at the time in the first job, which the
-receipt has. So a program that reads either gives the same bytes a year later.
+The guest's random numbers are derived from the program and input, and its clock starts at the original job's time,
+which is in the receipt. So a program that uses either produces the same bytes a year later.
 """
 
 from __future__ import annotations
@@ -70,14 +70,14 @@ _SAME = (
     "cause",
     "labels",
 )
-"""What the second job takes from the first. With cause and labels, the policies judge it as they judge the step."""
+"""The fields that the rerun copies from the original job. `cause` and `labels` make policies treat both alike."""
 
 ReadKept = Callable[[FileName], Awaitable[bytes]]
-"""Gives a file of the case, or raises Gone."""
+"""Returns a file of the case, or raises Gone."""
 
 
 class RepeatedStep(NamedTuple):
-    """`draft` is the work of the step again, and `first` what it gave on the `engine` of that time."""
+    """A step to rerun. `draft` is the new job, and `first` is the original output, which `engine` produced."""
 
     vote: StepVoted
     draft: Draft
@@ -89,7 +89,7 @@ class RepeatedStep(NamedTuple):
         return RerunView(vote.case, vote.attempt, vote.step, vote.job, vote.at_ms, job, digest)
 
     def compared(self, again: Output, job: str, engine: str) -> RerunView:
-        """Raises RerunDiffers."""
+        """Return the rerun's view if its output equals the original, or else raise RerunDiffers."""
         if encode(again) == self.first:
             return self.view(job, file_name(self.first))
         said = first_difference(decode(self.first, Output), again)
@@ -101,7 +101,7 @@ class RepeatedStep(NamedTuple):
 async def repeated_step(
     clause: Clause, entries: Sequence[Entry], step_name: str, attempt: int, read: ReadKept
 ) -> RepeatedStep:
-    """`entries` are those of one case. Raises Gone, and InvalidField for a step that cannot be repeated."""
+    """Prepare a rerun from one case's `entries`. Raise Gone, or InvalidField if the step cannot be rerun."""
     vote = _verified_vote(clause, entries, step_name, attempt)
     submitted = next(each for each in entries if isinstance(each, StepSubmitted) and each.job == vote.job)
     start = next(each for each in entries if isinstance(each, CaseStarted))
@@ -122,8 +122,8 @@ async def repeated_step(
 
 
 async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> RerunView:
-    """Repeats a step of an export on this machine, in the same jail as at a provider. It needs no network. The zip must
-    hold together, but only `quorate verify` says whose it is. Raises BadExport, Gone and RerunDiffers."""
+    """Rerun a step of an export offline, in the same jail as at a provider. The zip must be consistent, but only
+    `quorate verify` checks whose it is. Raise BadExport, Gone or RerunDiffers."""
     if (report := check_export(data, ExportPins())).outcome == "invalid":
         raise BadExport(report.line, field="export")
     files = contents_of(unzipped(data)).files
@@ -151,7 +151,7 @@ async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> Re
 
 
 class Reruns(RerunHandler):
-    """The handler for reruns. It saves nothing, because the client key finds the job again."""
+    """Serves rerun requests. It saves nothing, because the idempotency key finds the job again."""
 
     def __init__(self, tools: AgentContext, auditor: Auditor, text_store: TextStore) -> None:
         self._tools = tools
@@ -164,7 +164,7 @@ class Reruns(RerunHandler):
         clause = self._text_store.clause(next(each.clause for each in entries if isinstance(each, CaseStarted)))
         step = await repeated_step(clause, entries, order.step, order.attempt, self._auditor.file)
         if refusal := withheld_from(caller, self._tools, entries).get(step.vote.job):
-            # The answer has a digest without a salt, which confirms a guess.
+            # The response has an unsalted digest, which would confirm a guess of the result.
             raise NotAllowed(
                 f"reading this result is {refusal}", field="policy", fix="ask the node's operator for access"
             )
@@ -223,12 +223,12 @@ def _like(draft: Draft, first: JobCore) -> Draft:
         )
         raise RerunDiffers(said, field="runtime", fix="use the version that ran the case")
     terms = {name: getattr(first, name) for name in _SAME}
-    # A step of an earlier release has a transfer timeout under which busy members would be replaced.
+    # Use the current transfer timeout. An earlier release's is so short that busy members would be replaced.
     terms["timeouts"] = msgspec.structs.replace(first.timeouts, transfer_ms=same.timeouts.transfer_ms)
     return replace(same, program=first.program, choices=(), left_open=frozenset(), usual_proof=None, **terms)
 
 
 def first_difference(first: Output, again: Output) -> str:
-    """Where two outputs of one step begin to differ. It quotes neither, because they may be private."""
+    """Describe where two outputs of a step first differ, without quoting them, since they may be private."""
     found = next(find_differences(*elements_of(first), *elements_of(again)), None)
     return found.summary if found else "the script accessed different files or environment variables"

@@ -1,7 +1,6 @@
-"""Deletes the files beside the log: when their clause no longer keeps them, or earlier if the owner says so.
+"""Deletes the files that are stored with the log, when their clause's retention ends or at the owner's request.
 
-The entry of a deletion is durable before the file goes. If the agent is killed between the two, the next sweep removes
-the file.
+The deletion is logged durably first. If the agent is killed before it removes the file, the next sweep does so.
 """
 
 from __future__ import annotations
@@ -43,7 +42,8 @@ class Retention(RetentionHandler):
             await asyncio.sleep(SWEEP_EVERY_S)
 
     async def sweep(self) -> None:
-        """A deletion cannot be undone. So it waits while most peers of the node have another time."""
+        """Delete the expired files. As this is irreversible, skip it while most peers disagree with the node's
+        clock."""
         files = self._tools.files
         if not self._text_store.by_digest:
             return
@@ -52,7 +52,7 @@ class Retention(RetentionHandler):
             log.warning("old files are not deleted while this machine's clock disagrees with most of its peers")
             return
         async with self._auditor.index() as index:
-            # The entry that names a fresh file may not be saved yet.
+            # Skip fresh files, because the entries that refer to them may not be saved yet.
             free = files.names() - self._held() - files.fresh
             files.fresh.clear()
             uses = [use for use in self._uses(index) if use.name in free]
@@ -64,7 +64,7 @@ class Retention(RetentionHandler):
             await self._delete({name: self._labels(use.clause) for name, use in due.items()}, TIME_OVER)
 
     async def delete(self, order: DeletionOrder) -> Deletions:
-        """Raises NotFinished while a case needs the file."""
+        """Delete one file, or the private files of a case. Raise NotFinished while an open case needs them."""
         if bool(order.file) == bool(order.case):
             raise ContradictoryOptions(
                 "a deletion needs either a file or a case", field="file", fix="pass exactly one of --file and --case"
@@ -123,23 +123,23 @@ class Retention(RetentionHandler):
         entries = [FileDeleted(at_ms=at_ms, labels=each, file=name, reason=reason) for name, each in labels.items()]
         await self._tools.journal.record(entries)
         for name in labels:
-            if name not in files.fresh:  # else a new case has brought the same bytes meanwhile
+            if name not in files.fresh:  # a new case may have stored the same bytes meanwhile
                 files.delete(name)
             await asyncio.sleep(0)
 
     def _held(self) -> set[FileName]:
-        """What standing clauses and open cases may need, also if no entry names it yet."""
+        """Return the files that active clauses and open cases may need, even if no entry refers to them yet."""
         live = self._cases.live.values()
         digests = {text.digest for text in self._text_store.standing("clause")} | {case.start.clause for case in live}
         of_clauses = (name for digest in digests for name in files_of(self._text_store, digest))
         return {*of_clauses, *(name for case in live for name in case.sealed.values())}
 
     def _ends_ms(self, index: LogIndex) -> dict[str, int]:
-        """The index may not know yet that a case was rewound."""
+        """Return the end time of each case, except rewound cases that the index still shows as ended."""
         return {case: at_ms for case, at_ms in index.ends_ms().items() if case not in self._cases.live}
 
     def _uses(self, index: LogIndex) -> Iterator[FileUse]:
-        """A clause uses its files when it is published. So they also go if no case has ever run them."""
+        """Yield all uses of files. Publishing a clause counts as a use, so its files expire even if no case ran."""
         published = (use for digest in self._clause_digests() for use in index.uses(digest) if use.kind == "published")
         of_clauses = (
             use._replace(name=name, kind="clause") for use in published for name in files_of(self._text_store, use.name)

@@ -1,4 +1,4 @@
-"""Makes a job of a step, and checks its receipt when it has ended."""
+"""Submits the job of a step, and verifies its receipt when it has ended."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class StepJobs:
         self._client = tools.client
 
     async def prepared(self, case: CaseState, run: StepRun) -> PreparedStep:
-        """The job before policy has had its say. Raises a UserError if the step cannot be made."""
+        """Build the step's job, before any policy check. Raise a UserError if it cannot be built."""
         clause = self._text_store.clause(case.start.clause)
         step, files = clause.step(run.step.name), CaseFiles(self._tools, clause, case)
         inputs = [files.input(each) for each in step.inputs]
@@ -58,7 +58,7 @@ class StepJobs:
         return PreparedStep(step_draft(builder, clause, step), tuple(told for told, _ in inputs))
 
     async def submit(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> StepSubmitted | StepHeld:
-        """The client key finds the job if it exists already. A step is held only if it does not."""
+        """Submit the job, or find it by its idempotency key. Return StepHeld if a new job cannot start yet."""
         clause, key = self._text_store.clause(case.start.clause), case.client_key(run)
         step = clause.step(run.step.name)
         draft = replace(prepared.draft, cause=self._cause(case, run, step))
@@ -89,7 +89,7 @@ class StepJobs:
         try:
             return await self._client.submit(draft, key)
         except (errors.JobError, errors.UserError, errors.PeerError):
-            # A job that has ended before its draw is the step's job too.
+            # A job that failed before its draw still counts as the step's job.
             if (job := self._client.proposer.keyring.submitted(key, draft.fingerprint)) is None:
                 raise
             return job.hex()
@@ -111,7 +111,7 @@ class StepJobs:
         )
 
     async def vote(self, case: CaseState, run: StepRun) -> Voted:
-        """Waits for the job. Only a result that its receipt proves is verified."""
+        """Wait for the job, and return its outcome. A result counts as verified only if its receipt proves it."""
         clause = self._text_store.clause(case.start.clause)
         step = clause.step(run.step.name)
         receipt = None
@@ -138,7 +138,7 @@ class StepJobs:
         seen = {step.name: step_output(step, kept.output.stdout)}
         answer = step.go_on is None or goes_on(step, files.event, files.seen | seen)
         if isinstance(answer, Fault):
-            # The words of a fault may quote this output or an earlier one, and the log is public.
+            # The error message may quote a private output, and the log is public.
             is_private = step.private or any(output.private for output in case.outputs.values())
             why = answer.reason + ("; the output is not one JSON document" if seen[step.name] is None else "")
             reason = "`go_on` cannot be evaluated" + ("" if is_private else f": {why}")
@@ -159,7 +159,7 @@ class StepJobs:
         return kept
 
     async def _any_receipt(self, job: str) -> Receipt | None:
-        """A job that never had an agreement has none."""
+        """Return the job's receipt, or None if it has none because it never had an agreement."""
         try:
             return await self._client.receipt(job)
         except (errors.UserError, errors.JobError):
