@@ -51,7 +51,7 @@ class Intake:
     async def take(self, envelope: bytes) -> EventAnswer:
         """Process a signed event. Nothing is written unless its signer is a sender that a clause lists."""
         event, now_ms = opened_event(envelope, self._tools.resolve), self._tools.now_ms()
-        takers = self._takers(event, now_ms)
+        takers = self._match_clauses(event, now_ms)
         seen = [(clause, known) for clause, _ in takers if (known := self._seen(clause, event))]
         if others := [(clause, known) for clause, known in seen if known.content != event.content]:
             await self._refuse_conflict(*others[0], event, envelope)
@@ -62,9 +62,9 @@ class Intake:
         effects = [msgspec.structs.replace(effect, short=name) for effect, name in zip(effects, short, strict=True)]
         return EventAnswer(event.source, event.id, tuple(effects))
 
-    def _takers(self, event: Event, now_ms: int) -> list[tuple[Clause, bool]]:
+    def _match_clauses(self, event: Event, now_ms: int) -> list[tuple[Clause, bool]]:
         """Return the clauses that accept the event, each with whether it starts a case. Raise BadEvent if none does."""
-        takers, faults = list[tuple[Clause, bool]](), list[BadEvent]()
+        takers, rejections = list[tuple[Clause, bool]](), list[BadEvent]()
         clauses = (
             each for each in self._text_store.standing_clauses() if each.on.senders and each.on.source == event.source
         )
@@ -75,15 +75,15 @@ class Intake:
                 if met := is_new and is_met(clause, event):
                     triggers.start_ms(clause, event, now_ms)
                 takers.append((clause, met))
-            except BadEvent as fault:
-                faults.append(fault)
+            except BadEvent as error:
+                rejections.append(error)
         if not takers:
             nobody = BadEvent(
                 f"no published clause accepts events from the source {event.source}",
                 field="source",
                 fix="see the sources of the clauses with quorate clause list",
             )
-            raise faults[0] if faults else nobody
+            raise rejections[0] if rejections else nobody
         return takers
 
     def _effect(self, clause: Clause, event: Event, envelope: bytes, *, met: bool) -> EventEffect:
@@ -99,22 +99,22 @@ class Intake:
         if met:
             self._cases.add(begin(clause, event, name, self._text_store.by_digest[clause.digest].sealed, now_ms))
         else:
-            self._note(clause, event, name, "not met")
+            self._log_event(clause, event, name, "not met")
         self._remember(clause, event, SeenEvent(event.content, clause.id, case_id))
         return case_id
 
     async def _refuse_conflict(self, clause: Clause, known: SeenEvent, event: Event, envelope: bytes) -> None:
         if event.content not in known.conflicts and len(known.conflicts) < CONFLICTS_KEPT:
-            self._note(clause, event, self._tools.files.put(envelope), "conflict")
+            self._log_event(clause, event, self._tools.files.put(envelope), "conflict")
             self._remember(clause, event, msgspec.structs.replace(known, conflicts=(*known.conflicts, event.content)))
         await self._tools.journal.saved()
-        said = (
+        message = (
             f"the event {event.id} was already received with different content; the first one counts, and both are "
             "kept as evidence"
         )
-        raise EventConflict(said, field="id", fix="give each new event a new id")
+        raise EventConflict(message, field="id", fix="give each new event a new id")
 
-    def _note(self, clause: Clause, event: Event, name: FileName, outcome: Literal["not met", "conflict"]) -> None:
+    def _log_event(self, clause: Clause, event: Event, name: FileName, outcome: Literal["not met", "conflict"]) -> None:
         at_ms, labels = self._tools.now_ms(), clause.labels()
         entry = EventReceived(
             at_ms=at_ms, labels=labels, source=event.source, event_id=event.id, envelope=name, outcome=outcome
@@ -153,14 +153,14 @@ class Intake:
                 limit=limit,
                 fix="use quorate case rewind to repeat the case under its own version",
             )
-        self._require_due(clause, files, old)
+        self._require_triggered(clause, files, old)
         self._cases.require_room(1)
         self._cases.add(msgspec.structs.replace(new, start=msgspec.structs.replace(new.start, takes_over=old.id)))
         seen = self._seen(clause, files.event) or SeenEvent(files.event.content, "", "")
         self._remember(clause, files.event, msgspec.structs.replace(seen, clause=clause.id, case=new.id))
         return new.id
 
-    def _require_due(self, clause: Clause, files: CaseFiles, old: CaseState) -> None:
+    def _require_triggered(self, clause: Clause, files: CaseFiles, old: CaseState) -> None:
         """Raise BadEvent unless the event would have started `clause` when it first arrived."""
         first, event = old.start, files.event
         while first.takes_over:
@@ -200,8 +200,8 @@ class Intake:
         try:
             if event := triggers.due_event(clause, published_ms, now_ms):
                 self._begin_own(clause, event)
-        except UserError as fault:
-            log.warning("%s missed a scheduled run: %s", clause.id, fault)
+        except UserError as error:
+            log.warning("%s missed a scheduled run: %s", clause.id, error)
 
     def _follow(self, case: CaseState, entries: Sequence[Entry]) -> None:
         if any(isinstance(entry, CaseEnded) for entry in entries):
@@ -221,8 +221,8 @@ class Intake:
                     self._begin_own(clause, event)
             except WorldError:
                 self._tools.journal.add(rows=[Row(UNFOLLOWED, case.id.encode(), msgspec.msgpack.encode(case))])
-            except QuorateError as fault:
-                log.warning("%s could not start after case %s: %s", clause.id, case.id[:16], fault)
+            except QuorateError as error:
+                log.warning("%s could not start after case %s: %s", clause.id, case.id[:16], error)
 
 
 def _key(clause: Clause, event: Event) -> bytes:

@@ -37,17 +37,17 @@ class Exporter(ExportHandler):
         self._texts: dict[int, TextPublished | TextWithdrawn] = {}
         self._scanned = 0
 
-    async def export(self, caller: Caller, wish: ExportWish) -> bytes:
+    async def export(self, caller: Caller, options: ExportWish) -> bytes:
         """Return a case's export as a zip file. The log is anchored first if no anchor covers the case's entries."""
-        tools, chain = self._tools, self._chain(self._cases.named(wish.case))
+        tools, chain = self._tools, self._chain(self._cases.named(options.case))
         await tools.journal.saved()
         case, last = chain[0], chain[0].entries[-1]
-        disclosed = disclosed_files(self._cases.entries(case), wish.disclose.split(",") if wish.disclose else ())
+        disclosed = disclosed_files(self._cases.entries(case), options.disclose.split(",") if options.disclose else ())
         if disclosed and (withheld := withheld_from(caller, tools, self._cases.entries(case))):
             # Refuse if any result is withheld, because one sealed step's input may be another's result.
-            said = f"reading a sealed result of this case is {min(withheld.values())}"
-            raise NotAllowed(said, field="disclose", fix="omit --disclose, or ask the node's operator for access")
-        secret = self._archive_secret() if wish.archive else b""
+            message = f"reading a sealed result of this case is {min(withheld.values())}"
+            raise NotAllowed(message, field="disclose", fix="omit --disclose, or ask the node's operator for access")
+        secret = self._archive_secret() if options.archive else b""
         anchor = await self._log_writer.anchor_of(last)
         places = {0, *await self._texts_for(chain), *(place for one in chain for place in one.entries)}
         entries = {place: tools.journal.entry(place) for place in sorted(places) if place <= last}

@@ -68,32 +68,32 @@ class AgentHandler(ClauseHandler):
     def text(self, ask: TextName) -> TextView:
         return self._text_view(self._text_store.named(ask.kind, ask.name))
 
-    async def withdraw(self, ask: TextName) -> TextView:
-        return self._text_view(await self._text_store.withdraw(ask.kind, ask.name))
+    async def withdraw(self, request: TextName) -> TextView:
+        return self._text_view(await self._text_store.withdraw(request.kind, request.name))
 
     async def take_event(self, envelope: bytes) -> EventAnswer:
         return await self._intake.take(envelope)
 
-    async def cases(self, ask: CaseFilter) -> CaseList:
+    async def cases(self, request: CaseFilter) -> CaseList:
         await self._tools.journal.saved()
         owed = [case for case in self._cases.live.values() if case.is_owed]
         found: dict[str, CaseState] = {}
         for number, case in enumerate(itertools.chain(owed, self._cases.newest()), 1):
             clause = case.start.labels.clause
-            if ask.clause in ("", clause, clause.partition("@")[0]) and ask.state in ("any", standing_of(case)):
+            if request.clause in ("", clause, clause.partition("@")[0]) and request.state in ("any", standing_of(case)):
                 found.setdefault(case.id, case)
-            if len(found) > ask.limit:
+            if len(found) > request.limit:
                 break
             if not number % CASES_IN_A_TURN:
                 await asyncio.sleep(0)
-        views = (case_view(case, self._cases.short_id(case.id)) for case in list(found.values())[: ask.limit])
-        return CaseList(tuple(views), more=len(found) > ask.limit)
+        views = (case_view(case, self._cases.short_id(case.id)) for case in list(found.values())[: request.limit])
+        return CaseList(tuple(views), more=len(found) > request.limit)
 
-    async def case(self, caller: Caller, ask: CaseName) -> CaseView:
-        case = self._cases.named(ask.case)
-        if ask.wait_ms:
-            await self._cases.changed(case.id, ask.changes, ask.wait_ms / 1000)
-        return await self._told(caller, self._cases.named(case.id))
+    async def case(self, caller: Caller, request: CaseName) -> CaseView:
+        case = self._cases.named(request.case)
+        if request.wait_ms:
+            await self._cases.changed(case.id, request.changes, request.wait_ms / 1000)
+        return await self._build_case_view(caller, self._cases.named(case.id))
 
     async def rewind(self, caller: Caller, order: RewindOrder) -> CaseView:
         case = self._cases.named(order.case)
@@ -108,19 +108,23 @@ class AgentHandler(ClauseHandler):
                 f"case {newer[:8]} has taken over this case", field="case", fix="rewind the newer case instead"
             )
         if case.attempt != order.attempt:
-            said = f"the case is at attempt {case.attempt}, but the request is for attempt {order.attempt}"
+            message = f"the case is at attempt {case.attempt}, but the request is for attempt {order.attempt}"
             raise IdempotencyConflict(
-                said, field="attempt", fix="check the case with quorate case show: it may already have been rewound"
+                message, field="attempt", fix="check the case with quorate case show: it may already have been rewound"
             )
         text, clause = self._text_store.by_digest[case.start.clause], self._text_store.clause(case.start.clause)
         CaseFiles(self._tools, clause, case).file(case.start.event)
         self._payer.close_paid(case)
-        return await self._told(caller, self._cases.apply(case.id, Rewind(order.step, order.reason, text.sealed)))
+        return await self._build_case_view(
+            caller, self._cases.apply(case.id, Rewind(order.step, order.reason, text.sealed))
+        )
 
     async def take_over(self, caller: Caller, order: TakeoverOrder) -> CaseView:
-        return await self._told(caller, self._cases.named(self._intake.take_over(self._cases.named(order.case))))
+        return await self._build_case_view(
+            caller, self._cases.named(self._intake.take_over(self._cases.named(order.case)))
+        )
 
-    async def _told(self, caller: Caller, case: CaseState) -> CaseView:
+    async def _build_case_view(self, caller: Caller, case: CaseState) -> CaseView:
         await self._tools.journal.saved()
         clause = self._text_store.clause(case.start.clause)
         entries = self._cases.entries(case)
@@ -143,12 +147,12 @@ class AgentHandler(ClauseHandler):
             signers=facts.signers,
             authorities=facts.authorities.dids,
             needed=facts.authorities.needed,
-            waits_for=_awaited(self._text_store.clause(text.digest).on) if facts.kind == "clause" else "",
+            waits_for=_describe_trigger(self._text_store.clause(text.digest).on) if facts.kind == "clause" else "",
             text=text.payload.decode(),
             warnings=self._text_store.warnings(text),
         )
 
 
-def _awaited(on: Trigger) -> str:
+def _describe_trigger(on: Trigger) -> str:
     words = {"event": "events from {}", "forecast": "forecasts from {}", "schedule": 'the times "{}" (UTC)'}
     return words.get(on.kind, "the ends of cases of {}").format(on.source)

@@ -48,12 +48,12 @@ class LogWriter(LogHandler):
         self._folder = tools.own_files
         try:
             self.log = AuditLog(tools.log_folder, self._signer())
-        except BrokenLog as fault:
+        except BrokenLog as error:
             fix = (
                 f"move {tools.folder / 'log'} away; the agent then rebuilds the log from its database, and checks it "
                 "against the ledger"
             )
-            raise BrokenLog(fault.message, field=fault.field, fix=fix) from None
+            raise BrokenLog(error.message, field=error.field, fix=fix) from None
         self._anchored_sizes = [int(name) for name in self._folder.names("anchors")]
         self._anchoring = asyncio.Lock()
 
@@ -61,8 +61,8 @@ class LogWriter(LogHandler):
         """Open and verify the log, before any entry is added. Raise LogForked or BrokenLog."""
         tools, journal = self._tools, self._tools.journal
         if len(self.log) > journal.size:
-            said = f"the audit log has {len(self.log):,} entries, but the agent's database has only {journal.size:,}"
-            raise LogForked(said, field="log", fix=_RESTORE)
+            message = f"the audit log has {len(self.log):,} entries, but the agent's database has only {journal.size:,}"
+            raise LogForked(message, field="log", fix=_RESTORE)
         if self.log:
             self.log.append(len(self.log) - 1, journal.read(len(self.log) - 1, 1))
         if not journal.size:
@@ -73,7 +73,7 @@ class LogWriter(LogHandler):
         first = entry_of(self.log.entry(0))
         binding = tools.files.get(getattr(first, "binding", "")) or b""
         self.opened = checked_opening(first, binding, self.log.key, tools.network)
-        await _patiently(self._compare_with_ledger)
+        await _retry_forever(self._compare_with_ledger)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as duties:
@@ -160,8 +160,8 @@ class LogWriter(LogHandler):
                 await self.anchor_of(self._tools.journal.size - 1)
             except LogForked:
                 raise
-            except QuorateError as fault:
-                log.warning("the log is not anchored yet: %s", fault)
+            except QuorateError as error:
+                log.warning("the log is not anchored yet: %s", error)
             await asyncio.sleep(ANCHOR_EVERY_S)
 
     async def _anchor(self) -> None:
@@ -172,7 +172,7 @@ class LogWriter(LogHandler):
         anchor = Anchor(tools.network, log_id(self.log.key), head.size, Digest(head.root), growth)
         order = signed_order(tools.owner, tools.network, anchor, tools.draw)
         try:
-            self._keep(await tools.client.api.ask(logs.post_anchor, order))
+            self._store_anchor(await tools.client.api.ask(logs.post_anchor, order))
         except LogForked:
             if await self._compare_with_ledger() == old_size:
                 raise
@@ -182,18 +182,18 @@ class LogWriter(LogHandler):
         """Return the log size at the ledger's last anchor. Raise LogForked unless the log continues that anchor."""
         name = logs.LogName(self._tools.owner.node_id.hex(), log_id(self.log.key).hex())
         try:
-            return self._keep(await self._tools.client.api.ask(logs.last_anchor, name))
+            return self._store_anchor(await self._tools.client.api.ask(logs.last_anchor, name))
         except UnknownBlob:
             return 0
 
-    def _keep(self, proof: AnchorProof) -> int:
+    def _store_anchor(self, proof: AnchorProof) -> int:
         event = _event(proof)
         if event.size > len(self.log) or self.log.head(event.size) != anchored_head(event, self.log.origin):
-            said = (
+            message = (
                 f"the {len(self.log):,} entries of this log do not continue the {event.size:,} that are anchored on "
                 "the ledger"
             )
-            raise LogForked(said, field="log", fix=_RESTORE)
+            raise LogForked(message, field="log", fix=_RESTORE)
         if event.size > self._anchored_size:
             self._folder.write({_anchor_file(event.size): encode(proof)})
             self._anchored_sizes.append(event.size)
@@ -211,10 +211,10 @@ def _event(proof: AnchorProof) -> Anchored:
     return decode(proof.anchored.event, Anchored)
 
 
-async def _patiently(ask: Callable[[], Awaitable[T]]) -> T:
+async def _retry_forever(call: Callable[[], Awaitable[T]]) -> T:
     while True:
         try:
-            return await ask()
-        except WorldError as fault:
-            log.warning("the agent is waiting for the ledger, which has the last anchor of its log: %s", fault)
+            return await call()
+        except WorldError as error:
+            log.warning("the agent is waiting for the ledger, which has the last anchor of its log: %s", error)
             await asyncio.sleep(AGAIN_S)

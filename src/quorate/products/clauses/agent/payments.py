@@ -75,8 +75,8 @@ def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld 
     if (paid := cover.paid(payout.event)) == payout:
         return StepHeld(name, "the ledger has paid; the receipts of the witnesses are on their way")
     if paid and not cover.due_micro(payout):
-        said = f"{in_credits(paid.amount_micro)} were already paid for this event, so nothing more is paid"
-        return StepGivenUp(name, "paid" if case.paid_micro else "done", said)
+        message = f"{in_credits(paid.amount_micro)} were already paid for this event, so nothing more is paid"
+        return StepGivenUp(name, "paid" if case.paid_micro else "done", message)
     if (lack := cover.due_micro(payout) - cover.balance_micro) > 0:
         return StepHeld(
             name, f"the cover is short of {in_credits(lack)}: add {lack} (micro-credits) with quorate cover fund"
@@ -119,13 +119,13 @@ class Payer:
         """Record an approval that its receipt proves, or raise BadCommitment. Call `terms` first."""
         tools, asked = self._tools, run.asked
         assert asked is not None
-        approval = self._proven(asked, witness, receipt)
+        approval = self._verify_approval(asked, witness, receipt)
         heading, file = case.heading(asked.step, tools.now_ms()), tools.files.put(encode(receipt))
         if approval.moved_micro:
             made = PaymentMade(**heading, job=approval.job, to=asked.to, amount_micro=approval.moved_micro)
-            tools.journal.add(rows=[Row(TRANSFERS, _name(asked), entry_bytes(made))])
+            tools.journal.add(rows=[Row(TRANSFERS, _attempt_key(asked), entry_bytes(made))])
         self._cases.apply(case.id, PaymentApproved(**heading, witness=witness, job=approval.job, receipt=file))
-        if (made_now := self._transfer(asked)) and len(run.approvers) + 1 >= self._terms[asked.contract].needed:
+        if (made_now := self._load_transfer(asked)) and len(run.approvers) + 1 >= self._terms[asked.contract].needed:
             self._cases.apply(case.id, made_now)
         await tools.journal.saved()
 
@@ -137,7 +137,7 @@ class Payer:
         if not own or not isinstance(asked := own[-1], PaymentAsked):
             return False
         approvers = {one.witness for one in entries if isinstance(one, PaymentApproved) and one.attempt == attempt}
-        if witness in approvers or not (approval := self._proven(asked, witness, receipt)).moved_micro:
+        if witness in approvers or not (approval := self._verify_approval(asked, witness, receipt)).moved_micro:
             return False
         heading = case.heading(asked.step, tools.now_ms()) | {"attempt": attempt}
         vote = PaymentApproved(**heading, witness=witness, job=approval.job, receipt=tools.files.put(encode(receipt)))
@@ -149,10 +149,10 @@ class Payer:
     def close_paid(self, case: CaseState) -> None:
         """Record a proven transfer now, without waiting for the receipts of the earlier votes."""
         for run in case.runs:
-            if run.asked and (made := self._transfer(run.asked)):
+            if run.asked and (made := self._load_transfer(run.asked)):
                 self._cases.apply(case.id, made)
 
-    def _proven(self, asked: PaymentAsked, witness: str, receipt: Receipt) -> Approval:
+    def _verify_approval(self, asked: PaymentAsked, witness: str, receipt: Receipt) -> Approval:
         approval = approval_in(receipt, asked, self._tools.network)
         if approval.witness != witness:
             raise BadCommitment(
@@ -169,26 +169,28 @@ class Payer:
         if (present := case.run_of(run.step.name)) is None or present.asked != asked:
             return None
         if cover.paid((payout := payout_of(asked)).event) == payout:
-            waited_ms = now_ms - self._paid_since_ms.setdefault(_name(asked), now_ms)
-            if (made := self._transfer(asked)) and waited_ms >= OTHER_RECEIPTS_MS:
+            waited_ms = now_ms - self._paid_since_ms.setdefault(_attempt_key(asked), now_ms)
+            if (made := self._load_transfer(asked)) and waited_ms >= OTHER_RECEIPTS_MS:
                 return made
             if waited_ms >= PAYING_RECEIPT_MS:
-                said = f"the ledger has paid {in_credits(asked.amount_micro)}, but no witness has submitted the receipt"
-                return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", said)
+                message = (
+                    f"the ledger has paid {in_credits(asked.amount_micro)}, but no witness has submitted the receipt"
+                )
+                return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", message)
         elif cover.keyed and (paid := cover.paid(payout.event)):
             trails = (one.trail for one in self._cases.entries(case) if isinstance(one, PaymentAsked))
             if paid.trail.hex() not in trails:
-                said = (
+                message = (
                     f"another case with the same {', '.join(cover.keyed.once_for)} was already paid "
                     f"{in_credits(paid.amount_micro)}"
                 )
-                return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", said)
+                return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", message)
         return news_of_cover(case, present, cover)
 
-    def _transfer(self, asked: PaymentAsked) -> PaymentMade | None:
-        row = self._tools.journal.load(TRANSFERS, _name(asked))
+    def _load_transfer(self, asked: PaymentAsked) -> PaymentMade | None:
+        row = self._tools.journal.load(TRANSFERS, _attempt_key(asked))
         return made if row and isinstance(made := entry_of(row), PaymentMade) else None
 
 
-def _name(asked: PaymentAsked) -> bytes:
+def _attempt_key(asked: PaymentAsked) -> bytes:
     return f"{asked.case}/{asked.attempt}".encode()

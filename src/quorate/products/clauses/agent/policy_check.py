@@ -54,7 +54,7 @@ class Judge(PolicyHistory):
             await self._text_store.log_rules(book.texts[digest])
         asked = await self._asked(case, run, draft, book) if draft else None
         found = judged(book, asked.question, at_ms) if asked else JobRuling(NO_POLICY)
-        dossiers = self._demanded(case, run, at_ms)
+        dossiers = self._collect_credentials(case, run, at_ms)
         dossiers += [evidence_bundle_of(one, asked.trust, at_ms) for one in asked.presentations] if asked else []
         entry = StepJudged(
             **heading,
@@ -71,7 +71,7 @@ class Judge(PolicyHistory):
         waits_for = found.lack(method_of(draft.proof).places) if draft else ""
         return Judged(entry, StepPermit(found.start.policy, found.start.rule), waits_for)
 
-    def _demanded(self, case: CaseState, run: StepRun, at_ms: int) -> list[bytes]:
+    def _collect_credentials(self, case: CaseState, run: StepRun, at_ms: int) -> list[bytes]:
         """Return evidence of the credentials that the clause requires. Raise BadCredential or RevokedCredential."""
         clause = self._text_store.clause(case.start.clause)
         if not any(demands_at(clause, step := clause.step(run.step.name))):
@@ -113,12 +113,12 @@ class Judge(PolicyHistory):
                 envelopes[entry.digest] = entry.envelope
             if not isinstance(entry, StepJudged) or (question := self._tools.files.get(entry.question)) == b"null":
                 continue
-            decisions, stood = decisions + 1, [self._tools.files.get(envelopes[one]) for one in entry.policies]
-            if question is None or None in stood:
+            decisions, in_force = decisions + 1, [self._tools.files.get(envelopes[one]) for one in entry.policies]
+            if question is None or None in in_force:
                 gone += 1
                 continue
-            without_offers += not stood
-            if change := _change(place, entry, question, [one for one in stood if one], policy):
+            without_offers += not in_force
+            if change := _find_change(place, entry, question, [one for one in in_force if one], policy):
                 changed += 1
                 changes.append(change)
         return PolicyComparison(decisions, changed, gone, without_offers, tuple(changes))
@@ -128,8 +128,10 @@ class Judge(PolicyHistory):
             yield from self._tools.journal.read(start, ENTRIES_IN_A_TURN)
 
 
-def _change(place: int, entry: StepJudged, asked: bytes, stood: list[bytes], policy: Policy) -> PolicyChange | None:
+def _find_change(
+    place: int, entry: StepJudged, asked: bytes, in_force: list[bytes], policy: Policy
+) -> PolicyChange | None:
     question = msgspec.json.decode(asked, type=JobQuestion)
-    book = Rulebook.from_bytes(b"\n".join(read_signed(one, None).to_bytes() for one in stood))
+    book = Rulebook.from_bytes(b"\n".join(read_signed(one, None).to_bytes() for one in in_force))
     before, after = judged(book, question, entry.at_ms), under(policy, book, question, entry.at_ms)
     return PolicyChange(place, entry.case, entry.step, before.line, after.line) if differs(before, after) else None

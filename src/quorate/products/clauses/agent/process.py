@@ -33,9 +33,9 @@ async def serve(folder: Path) -> None:
         await asyncio.wait([working, listening], return_when=asyncio.FIRST_COMPLETED)
         working.cancel()
         listening.cancel()
-        for fault in await asyncio.gather(working, listening, return_exceptions=True):
-            if isinstance(fault, Exception):
-                raise fault.exceptions[0] if isinstance(fault, ExceptionGroup) else fault
+        for error in await asyncio.gather(working, listening, return_exceptions=True):
+            if isinstance(error, Exception):
+                raise error.exceptions[0] if isinstance(error, ExceptionGroup) else error
 
 
 async def _listen(agent: Agent, is_ready: asyncio.Event) -> None:
@@ -56,9 +56,9 @@ def main() -> None:
     folder = Path(sys.argv[1]).parent
     try:
         uvloop.run(serve(folder))
-    except QuorateError as fault:
-        leave_error(folder, LastError(type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix))
-        sys.exit(f"quorate: {type(fault).__name__}: {fault}")
+    except QuorateError as error:
+        leave_error(folder, LastError(type(error).__name__, error.message, error.field, error.limit, error.fix))
+        sys.exit(f"quorate: {type(error).__name__}: {error}")
 
 
 if __name__ == "__main__":

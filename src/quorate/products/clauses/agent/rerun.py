@@ -92,10 +92,10 @@ class RepeatedStep(NamedTuple):
         """Return the rerun's view if its output equals the original, or else raise RerunDiffers."""
         if encode(again) == self.first:
             return self.view(job, file_name(self.first))
-        said = first_difference(decode(self.first, Output), again)
-        said += f"; the engine was {self.engine} and is {engine}" if engine and engine != self.engine else ""
+        message = first_difference(decode(self.first, Output), again)
+        message += f"; the engine was {self.engine} and is {engine}" if engine and engine != self.engine else ""
         fix = f"see the new output with quorate result {job[:8]}" if job else ""
-        raise RerunDiffers(said, field=f"step {self.vote.step}", fix=fix)
+        raise RerunDiffers(message, field=f"step {self.vote.step}", fix=fix)
 
 
 async def repeated_step(
@@ -113,12 +113,12 @@ async def repeated_step(
     step = clause.step(vote.step)
     program = await read(submitted.program) if step.program in clause.files else b""
     wheels = await read(clause.files[step.wheels]) if step.wheels else b""
-    inputs = {each.name: await _content(clause, each, start, read) for each in submitted.inputs}
+    inputs = {each.name: await _load_input(clause, each, start, read) for each in submitted.inputs}
     kept = KeptOutput.of(await read(vote.output), private=submitted.private)
     parsed = ParsedReceipt(decode(await read(vote.receipt), Receipt))
     check_result(parsed.receipt, kept.canonical, kept.out_key)
     draft = run_builder(step, program, inputs, wheels).name(f"rerun of {vote.job[:8]}").build()
-    return RepeatedStep(vote, _like(draft, parsed.job.core), kept.canonical, parsed.agreement.engine)
+    return RepeatedStep(vote, _copy_terms(draft, parsed.job.core), kept.canonical, parsed.agreement.engine)
 
 
 async def rerun_export(data: bytes, step_name: str = "", attempt: int = 0) -> RerunView:
@@ -180,14 +180,14 @@ class Reruns(RerunHandler):
 
 def _verified_vote(clause: Clause, entries: Sequence[Entry], name: str, attempt: int) -> StepVoted:
     if name and (kind := clause.step(name).kind) in ("call", "pay"):
-        said = (
+        message = (
             f"step {name} is a {'payment' if kind == 'pay' else 'call of a contract'}, so repeating it would change "
             "the ledger again"
         )
-        raise InvalidField(said, field="step", fix="export the case, and check the step with quorate verify")
+        raise InvalidField(message, field="step", fix="export the case, and check the step with quorate verify")
     if name and clause.step(name).kind == "proved":
-        said = f"step {name} has a proof, so it is verified instead of repeated"
-        raise InvalidField(said, field="step", fix="export the case, and check the step with quorate verify")
+        message = f"step {name} has a proof, so it is verified instead of repeated"
+        raise InvalidField(message, field="step", fix="export the case, and check the step with quorate verify")
     votes = [each for each in entries if isinstance(each, StepVoted) and each.verified]
     votes = [each for each in votes if clause.step(each.step).kind not in ("call", "proved")]
     fitting = [each for each in votes if name in ("", each.step) and attempt in (0, each.attempt)]
@@ -199,7 +199,7 @@ def _verified_vote(clause: Clause, entries: Sequence[Entry], name: str, attempt:
     return fitting[-1]
 
 
-async def _content(clause: Clause, given: StepInput, start: CaseStarted, read: ReadKept) -> bytes:
+async def _load_input(clause: Clause, given: StepInput, start: CaseStarted, read: ReadKept) -> bytes:
     if given.source.startswith("event"):
         content = event_input(given.source, kept_event(clause, await read(start.event)))
         if file_name(content) != given.digest:
@@ -214,14 +214,14 @@ async def _content(clause: Clause, given: StepInput, start: CaseStarted, read: R
     return unsalted(content) if given.salted else content
 
 
-def _like(draft: Draft, first: JobCore) -> Draft:
+def _copy_terms(draft: Draft, first: JobCore) -> Draft:
     same = next((each for each in draft.variants if each.program.digest == first.program.digest), None)
     if same is None:
-        said = (
+        message = (
             f"the step ran on the runtime {first.program.digest.hex()[:16]}, which this version of Quorate does not "
             "have"
         )
-        raise RerunDiffers(said, field="runtime", fix="use the version that ran the case")
+        raise RerunDiffers(message, field="runtime", fix="use the version that ran the case")
     terms = {name: getattr(first, name) for name in _SAME}
     # Use the current transfer timeout. An earlier release's is so short that busy members would be replaced.
     terms["timeouts"] = msgspec.structs.replace(first.timeouts, transfer_ms=same.timeouts.transfer_ms)

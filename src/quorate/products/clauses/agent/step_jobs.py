@@ -54,8 +54,8 @@ class StepJobs:
         else:
             program = files.file(clause.files[step.program]) if step.program in clause.files else b""
             wheels = files.file(clause.files[step.wheels]) if step.wheels else b""
-            builder = run_builder(step, program, {told.name: content for told, content in inputs}, wheels)
-        return PreparedStep(step_draft(builder, clause, step), tuple(told for told, _ in inputs))
+            builder = run_builder(step, program, {record.name: content for record, content in inputs}, wheels)
+        return PreparedStep(step_draft(builder, clause, step), tuple(record for record, _ in inputs))
 
     async def submit(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> StepSubmitted | StepHeld:
         """Submit the job, or find it by its idempotency key. Return StepHeld if a new job cannot start yet."""
@@ -67,9 +67,9 @@ class StepJobs:
                 draft, quote = await self._client.fit(draft)
                 if quote.error:
                     return StepHeld(step.name, quote.detail)
-            job = await self._submitted(draft, key)
-        except (errors.CohortTooLarge, errors.QuotaReached, errors.UnaffordableJob) as lack:
-            return StepHeld(step.name, lack.message)
+            job = await self._submit_job(draft, key)
+        except (errors.CohortTooLarge, errors.QuotaReached, errors.UnaffordableJob) as error:
+            return StepHeld(step.name, error.message)
         keys = (
             await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(job)))
             if step.private
@@ -85,7 +85,7 @@ class StepJobs:
     async def exists(self, case: CaseState, run: StepRun, prepared: PreparedStep) -> bool:
         return await self._client.knows(case.client_key(run), prepared.draft)
 
-    async def _submitted(self, draft: Draft, key: str) -> str:
+    async def _submit_job(self, draft: Draft, key: str) -> str:
         try:
             return await self._client.submit(draft, key)
         except (errors.JobError, errors.UserError, errors.PeerError):
@@ -116,22 +116,22 @@ class StepJobs:
         step = clause.step(run.step.name)
         receipt = None
         kept = None
-        fault = None
+        failure = None
         proof = None
         try:
             result = await self._client.wait(run.job)
             receipt = await self._client.receipt(run.job)
             proof = await self._client.proof(run.job) if result.proved else None
-            kept = await self._proven(step, result, receipt, proof)
+            kept = await self._verify_result(step, result, receipt, proof)
         except errors.WorldError:
             if not (view := await self._client.status(run.job)).settled or view.has_result:
                 raise
-            fault = errors.QuorateError(view.detail)
+            failure = errors.QuorateError(view.detail)
         except errors.QuorateError as error:
-            fault = error
-        entry = self._entry(case, run, receipt or await self._any_receipt(run.job), kept, fault)
+            failure = error
+        entry = self._build_entry(case, run, receipt or await self._any_receipt(run.job), kept, failure)
         if kept is None:
-            return Voted(entry, "again" if isinstance(fault, errors.StateConflict) else "failed")
+            return Voted(entry, "again" if isinstance(failure, errors.StateConflict) else "failed")
         if proof:
             entry = msgspec.structs.replace(entry, proof=self._tools.files.put(proof))
         files = CaseFiles(self._tools, clause, case)
@@ -145,7 +145,7 @@ class StepJobs:
             return Voted(entry, "failed", step.private, reason)
         return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
 
-    async def _proven(self, step: Step, result: Result, receipt: Receipt, proof: bytes | None) -> KeptOutput:
+    async def _verify_result(self, step: Step, result: Result, receipt: Receipt, proof: bytes | None) -> KeptOutput:
         report = check(receipt, network=self._tools.network, proof=ProofAtHand(proof))
         if report.outcome != "valid" or not report.accepted:
             raise errors.BadCommitment(report.line, field="receipt")
@@ -165,13 +165,13 @@ class StepJobs:
         except (errors.UserError, errors.JobError):
             return None
 
-    def _entry(
+    def _build_entry(
         self,
         case: CaseState,
         run: StepRun,
         receipt: Receipt | None,
         kept: KeptOutput | None,
-        fault: errors.QuorateError | None,
+        error: errors.QuorateError | None,
     ) -> StepVoted:
         files = self._tools.files
         last = receipt.verdict.rounds[-1] if receipt and receipt.verdict.rounds else None
@@ -184,5 +184,5 @@ class StepJobs:
             asked=len({*last.agreed, *last.dissented, *last.failed, *last.silent}) if last else 0,
             receipt=files.put(encode(receipt)) if receipt else None,
             output=files.put(kept.file, private=bool(kept.out_key)) if kept else None,
-            reason=fault.message[:500] if fault else others and f"{others} found another result",
+            reason=error.message[:500] if error else others and f"{others} found another result",
         )
