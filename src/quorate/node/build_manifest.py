@@ -1,5 +1,4 @@
-"""The list of files that lies in an installation, and the digest by which an offer names it
-(docs/adr/dependencies.md)."""
+"""The list of an installation's files, and the digest by which an offer names that build (docs/adr/dependencies.md)."""
 
 from __future__ import annotations
 
@@ -15,11 +14,11 @@ from quorate.texts.signed import SignedText
 log = logging.getLogger("quorate.node")
 
 LIST_NAME = "quorate-files.json"
-"""It lies in the top folder of the virtual environment."""
+"""The name of the list, in the root directory of the virtual environment."""
 
 
 def file_list_at(path: Path) -> SignedText:
-    """Raises UnreadableFile or BadText."""
+    """Read the list of installed files at `path`, or raise UnreadableFile or BadText."""
     fix = "install a release: scripts/release.py generates the list for releases, and a checkout has none"
     if not path.is_file():
         raise UnreadableFile(f"the list of installed files is missing at {path}", field=FIELD, fix=fix)
@@ -27,8 +26,8 @@ def file_list_at(path: Path) -> SignedText:
 
 
 def own_build() -> bytes:
-    """The digest of this installation's list; empty without one. No file is compared: that takes seconds, and would
-    prove nothing to others."""
+    """Return the digest of this installation's file list, or empty bytes if it has none. The files are not checked
+    against the list: that takes seconds, and would prove nothing to others."""
     path = Path(sys.prefix, LIST_NAME)
     try:
         return bytes.fromhex(file_list_at(path).digest) if path.exists() else b""

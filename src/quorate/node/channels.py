@@ -1,4 +1,4 @@
-"""Keeps the channels of one side of a node, and carries out what `market/channel.py` asks for."""
+"""Tracks a node's payment channels as payer or as payee, and carries out the effects of `market/channel.py`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionR
 
 ENDED_DAYS = 30
 LIVE_MAX = 4_096
-"""Anybody can open a channel to a provider. It does not keep more; their jobs need an escrow."""
+"""The most channels to track, since anyone can open one to a provider. Jobs on further channels need an escrow."""
 
 
 def _needs(state: ChannelState) -> Needs:
@@ -30,7 +30,8 @@ def _needs(state: ChannelState) -> Needs:
 
 
 class ChannelSide(Asker):
-    """`jobs` has the most that each job under way can still cost, by channel and agreement."""
+    """A node's channels on one `side`. `jobs` maps channel and agreement to the most that an open job can still
+    cost."""
 
     def __init__(self, node: Node, side: Side) -> None:
         self.node = node
@@ -54,7 +55,7 @@ class ChannelSide(Asker):
         )
 
     def became(self, key: bytes, state: ChannelState, turn: Turn) -> None:
-        """Is called with each new state of a channel."""
+        """A hook for subclasses, called with each new state of a channel."""
 
     def hold(self, key: bytes, agreement: bytes, most_micro: int, turn: Turn) -> None:
         if key not in self.jobs:
@@ -81,7 +82,7 @@ class ChannelSide(Asker):
             else:
                 turn.send(node.ports.chain.address, effect, after_save=False)
 
-    # The ledger
+    # Messages from and to the ledger
 
     def on_ledger_event(self, event: bytes, proven: Proven, turn: Turn) -> None:
         kind = event_type(event)
@@ -92,7 +93,7 @@ class ChannelSide(Asker):
             self.learn(Proved(decode(event, ChannelOpened), proven), turn)
 
     def learn(self, event: Proved, turn: Turn) -> None:
-        """Takes the opening of a channel, whose proof is checked."""
+        """Start tracking a channel whose opening has been proved, if this node is on this side of it."""
         node, key = self.node, event.opened.channel
         if node.node_id != (event.opened.node if self.side == "payer" else event.opened.payee):
             return
@@ -106,7 +107,7 @@ class ChannelSide(Asker):
             )
 
     def ask_for(self, key: Digest, turn: Turn) -> None:
-        """Asks the ledger for a channel that this node has missed or forgotten."""
+        """Request from the ledger a channel that this node does not know."""
         if not self.machines.knows(key):
             ask = AskChannel(self.node.network, key, height=0, proof=True, asked_ms=self.node.now())
             turn.send(self.node.ports.chain.address, ask, after_save=False)

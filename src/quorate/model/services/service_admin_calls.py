@@ -1,5 +1,5 @@
-"""Calls of those who have the key of a service: its owner and its members. Question and answer travel sealed under
-that key, so the owner's node only passes them on."""
+"""Administrative calls between the holders of a service's key: its owner and its members. Requests and responses are
+sealed with that key, so the owner's node only forwards them. A *piece* is a content-addressed chunk of files."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.model.services.web import WebLine, WebReply
 from quorate.model.units import KIB, MIB, Bytes32, Count, Hash, Node
 
 CALL_BYTES_MAX = 3 * MIB
-"""How many bytes of pieces or of history one question or answer carries."""
+"""The maximum size of the pieces or history in one request or response."""
 CALL_PIECES_MAX = 1024
 TRIAL_LINES_MAX = 8
 
@@ -25,9 +25,9 @@ PieceDigests: TypeAlias = Annotated[tuple[Hash, ...], msgspec.Meta(max_length=CA
 
 
 class SealedCall(Value, frozen=True, tag="sealed_call"):
-    """A question for `member`. A sender that is no member needs a permit."""
+    """A sealed request to `member`. A sender that is not a member needs a `permit`."""
 
-    size_max = 5 * MIB  # the API takes over a mebibyte only for a type whose limit is above the usual one
+    size_max = 5 * MIB  # the API accepts a body above 1 MiB only if its type's limit exceeds the default
 
     service: Hash
     member: Node
@@ -37,7 +37,7 @@ class SealedCall(Value, frozen=True, tag="sealed_call"):
 
 
 class SealedReply(Value, frozen=True, tag="sealed_reply"):
-    """`sealed` is empty if the member does not have the key."""
+    """The sealed response to a `SealedCall`. `sealed` is empty if the member does not have the key."""
 
     service: Hash
     nonce: Bytes32
@@ -45,48 +45,48 @@ class SealedReply(Value, frozen=True, tag="sealed_reply"):
 
 
 class CallDeclined(Value, frozen=True, tag="call_declined"):
-    """The answer to any question that the member cannot serve."""
+    """The error response to any request that the member cannot serve."""
 
     reason: WebLine
 
 
 class AskHead(Value, frozen=True, tag="ask_head"):
-    """Asks for the member's last agreed head."""
+    """Asks for the member's last agreed head: the summary of the service after its latest messages."""
 
 
 class HeadShown(Value, frozen=True, tag="head_shown"):
-    """The answer to `AskHead`."""
+    """The response to `AskHead`."""
 
     head: ServiceHead
 
 
 class AskPieces(Value, frozen=True, tag="ask_pieces"):
-    """Answered by `PiecesGiven`, with those that the member has and that fit."""
+    """A request for pieces. The response is `PiecesGiven`, with the pieces that the member has and that fit."""
 
     digests: PieceDigests
 
 
 class PiecesGiven(Value, frozen=True, tag="pieces_given"):
-    """Also a question: the owner sends the pieces of a release. `PiecesLacking` answers it, and names none."""
+    """The response to `AskPieces`, or the owner's upload of a release, which gets an empty `PiecesLacking` back."""
 
     pieces: Carried
 
 
 class AskPrepared(Value, frozen=True, tag="ask_prepared"):
-    """The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none
-    if the release has started. If the app does not start, the answer is a `WebReply` with its error."""
+    """Asks the member to test-start this release. The response is `PiecesLacking`, with the pieces known to be missing,
+    or none if the release has started. If the app fails to start, the response is a `WebReply` with its error."""
 
     release: Hash
 
 
 class PiecesLacking(Value, frozen=True, tag="pieces_lacking"):
-    """Pieces that the member asks for."""
+    """The pieces that the member still needs."""
 
     digests: PieceDigests
 
 
 class AskTrial(Value, frozen=True, tag="ask_trial"):
-    """The member tries a prepared release on a copy of its state. The same `attempt` asks about the same trial."""
+    """Asks the member to try a prepared release on a copy of its state. Repeat it with the same `attempt` to poll."""
 
     first_protocol = 10
 
@@ -95,8 +95,8 @@ class AskTrial(Value, frozen=True, tag="ask_trial"):
 
 
 class TrialShown(Value, frozen=True, tag="trial_shown"):
-    """A release has `failed` if it does not start. It is `harmful` if it loses data or breaks a page. The first of the
-    `lines` then says why. All others are warnings."""
+    """The result of a trial. A release has `failed` if it does not start, and is `harmful` if it loses data or breaks a
+    page. The first of the `lines` then gives the reason. All other lines are warnings."""
 
     first_protocol = 10
 
@@ -105,7 +105,7 @@ class TrialShown(Value, frozen=True, tag="trial_shown"):
 
 
 class AskOrdered(Value, frozen=True, tag="ask_ordered"):
-    """The owner sends a message. `MessageDone` answers it once it is agreed."""
+    """Asks the members to order and run a message from the owner. The response is `MessageDone`, once it is agreed."""
 
     message: ServiceMessage
 
@@ -118,7 +118,7 @@ class MessageDone(Value, frozen=True, tag="message_done"):
 
 
 class AskHistory(Value, frozen=True, tag="ask_history"):
-    """Asks for the encoded entry that has message `number`, from byte `offset` on, and for those after or before it."""
+    """Asks for history: the entry with message `number`, from byte `offset` on, and the entries after or before it."""
 
     number: Count
     backwards: bool
@@ -126,7 +126,8 @@ class AskHistory(Value, frozen=True, tag="ask_history"):
 
 
 class HistoryPart(Value, frozen=True, tag="history_part"):
-    """Whole entries, none if the member lacks the first. If the first is too large, a part of it, and its size."""
+    """Encoded history entries, or none if the member lacks the first. If the first entry is too large, `entries` has
+    only a part of it, and `first_bytes` is its full size."""
 
     entries: Carried
     first_bytes: Count

@@ -16,20 +16,20 @@ LISTED_SERVICES_MAX = 1024
 
 
 class ServiceListing(Value, frozen=True, tag="service_listing"):
-    """Records as the ledger has told them to the node, by name. They come without proofs."""
+    """The service records that the node has received from the ledger, sorted by name and without proofs."""
 
     records: Annotated[tuple[ServiceRecord, ...], msgspec.Meta(max_length=LISTED_SERVICES_MAX)]
 
 
 class KeyForMember(Value, frozen=True, tag="key_for_member"):
-    """The node passes the wrapped key on. It cannot open it."""
+    """The service's key, wrapped for `member`. The node forwards it, and cannot decrypt it."""
 
     member: Node
     given: GiveServiceKey
 
 
 class ServiceVisit(Value, frozen=True, tag="service_visit"):
-    """A request for the service with this `name`. The same `nonce` again has no second effect."""
+    """A request for the service with this `name`. Repeating it with the same `nonce` has no further effect."""
 
     size_max = WebRequest.size_max + 1024
 

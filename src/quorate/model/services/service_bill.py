@@ -1,4 +1,4 @@
-"""The bill of a service, and the messages with which its members make it (docs/adr/services.md)."""
+"""The bill of a service, and the messages with which its members agree on it (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from quorate.model.units import Count, FuelAmount, Hash, Ms, Node
 
 
 class ServiceBill(Value, frozen=True, tag="service_bill"):
-    """The first bill has the `number` 1. `count`, `fuel` and `minutes` are those of a head: sums since the first
-    message. The members have kept `stored_bytes` until `until_ms`. Who was `missing` gets nothing. The load asks for
-    so many `copies` from now on."""
+    """One bill, numbered from 1. `count` (of messages), `fuel` and `minutes` are totals since the first message. The
+    members have stored `stored_bytes` until `until_ms`. The `missing` members are not paid. `copies` is the number of
+    read-only replicas that the load requires from now on."""
 
     service: Hash
     number: Count
@@ -30,7 +30,7 @@ class ServiceBill(Value, frozen=True, tag="service_bill"):
 
 
 class PostBill(Value, frozen=True, tag="post_bill"):
-    """Asks the ledger to pay a bill that enough seats have signed. Anybody may bring it."""
+    """Asks the ledger to pay a bill that enough voting replicas have signed. Anyone may send it."""
 
     network: Hash
     bill: ServiceBill
@@ -38,7 +38,7 @@ class PostBill(Value, frozen=True, tag="post_bill"):
 
 
 class BillSigned(Value, frozen=True, tag="bill_signed"):
-    """A seat proposes a bill to the others, or answers a proposal, with its own signature."""
+    """A voting replica's signature on a bill, either to propose it or, with `is_answer`, to accept a proposal."""
 
     bill: ServiceBill
     signature: Ed25519Signature
@@ -46,7 +46,7 @@ class BillSigned(Value, frozen=True, tag="bill_signed"):
 
 
 class MemberTally(Value, frozen=True, tag="member_tally"):
-    """A member tells the seats that it keeps the service, has `count` messages, and is so busy with reads."""
+    """A member's report to the voting replicas that it hosts the service, with its message count and read load."""
 
     service: Hash
     count: Count

@@ -1,4 +1,4 @@
-"""The messages with which large bodies of requests and replies travel between gateways and members."""
+"""The messages that transfer large bodies of requests and replies between gateways and members."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from quorate.model.services.service_slot import ServiceMessage
 from quorate.model.units import KIB, Bytes32, Hash
 
 BODY_CHUNKS_MAX = 16
-"""The most chunks in one question or answer."""
+"""The maximum number of chunks in one request or response."""
 
 _Chunk = Annotated[bytes, msgspec.Meta(max_length=64 * KIB + 1)]
 
 
 class AskBodyChunks(Value, frozen=True, tag="ask_body_chunks"):
-    """Asks for chunks of the body that is offered under `key`: the id of a message, or the nonce of a read. Without
-    `digests`, it says that the sender needs no more."""
+    """Asks for chunks of the body that is offered under `key`: the id of a message, or the nonce of a read. Empty
+    `digests` mean that the sender needs no more chunks."""
 
     first_protocol = 11
 
@@ -28,7 +28,7 @@ class AskBodyChunks(Value, frozen=True, tag="ask_body_chunks"):
 
 
 class BodyChunksGiven(Value, frozen=True, tag="body_chunks_given"):
-    """Those of the chunks that the sender offers to the node that has asked."""
+    """The response to `AskBodyChunks`, with those requested chunks that the sender offers to the requesting node."""
 
     first_protocol = 11
 
@@ -37,7 +37,7 @@ class BodyChunksGiven(Value, frozen=True, tag="body_chunks_given"):
 
 
 class UploadReport(Value, frozen=True, tag="upload_report"):
-    """A seat tells the others that it has stored the body of this message, or else that it is still fetching it."""
+    """A voting replica's report to the others: it has stored this message's body, or is still fetching it."""
 
     first_protocol = 11
 

@@ -1,5 +1,4 @@
-"""The messages with which a gateway reads from a service (docs/adr/services.md). Any node of the network may be a
-gateway."""
+"""The messages with which a gateway, which may be any node, reads from a service (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -20,23 +19,23 @@ SHOWN_EVENTS_MAX = 8_192
 READ_NOTES_MAX = 64
 FULL_LOAD = 1000
 LEASE_MS = 10_000
-"""So long a member tells a gateway of news, after the gateway has asked."""
+"""How long after a gateway's request a member keeps sending it updates."""
 
 ReadLoad: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=FULL_LOAD)]
 PassReason: TypeAlias = Literal["behind", "busy", "halted", "site", "unknown", "unable"]
 
 
 class AskOutlook(Value, frozen=True, tag="ask_outlook"):
-    """A gateway measures how long a member needs to answer this."""
+    """A gateway's request for a member's status. The gateway also uses it to measure the member's response time."""
 
     service: Hash
     nonce: Bytes32
 
 
 class OutlookShown(Value, frozen=True, tag="outlook_shown"):
-    """`revision` is that of the member's record. If release `version` is a site, `site` is its folder. `halted` says
-    why the service refuses visitors. After a new release, the member says all this again. `upload_bytes` and `run_ms`
-    are those of the release."""
+    """A member's status, which it sends again after a new release. `revision` is that of its `ServiceRecord`. If
+    release `version` is a static site, `site` is the digest of its directory. `halted` is the reason why the service
+    refuses visitors, if it does. `upload_bytes` and `run_ms` are the release's limits."""
 
     service: Hash
     nonce: Bytes32
@@ -57,8 +56,8 @@ class ReadMoment(Part, frozen=True):
 
 
 class AskRead(Value, frozen=True, tag="ask_read"):
-    """Asks for a read from a state with at least `least` messages. With `again`, it repeats what another member has
-    just read. The app's random numbers follow from `nonce`."""
+    """Asks a member to run a read on a state with at least `least` messages. With `again`, the member repeats another
+    member's read at the same state and time. `nonce` seeds the app's random numbers."""
 
     service: Hash
     nonce: Bytes32
@@ -78,7 +77,7 @@ class ReadStatement(Value, frozen=True, tag="read_statement"):
 
 
 class ReadServed(Value, frozen=True, tag="read_served"):
-    """`signature` is over the `ReadStatement`. If the app `is_native`, honest members may give other replies."""
+    """The reply to a read, with a signature over its `ReadStatement`. If `is_native`, honest replies may differ."""
 
     nonce: Bytes32
     moment: ReadMoment
@@ -88,14 +87,15 @@ class ReadServed(Value, frozen=True, tag="read_served"):
 
 
 class ReadPassed(Value, frozen=True, tag="read_passed"):
-    """The member leaves this question to the others. `unknown`: it has no such moment. `site`: ask for pieces."""
+    """A member declines a read. The reason `unknown` means that it lacks that state; `site`, that the site is
+    static."""
 
     nonce: Bytes32
     reason: PassReason
 
 
 class AskSitePieces(Value, frozen=True, tag="ask_site_pieces"):
-    """Asks for pieces of a site. No member hands out any other piece in this way."""
+    """Asks for pieces (content-addressed chunks) of a static site. Members serve no other data this way."""
 
     service: Hash
     nonce: Bytes32
@@ -103,14 +103,14 @@ class AskSitePieces(Value, frozen=True, tag="ask_site_pieces"):
 
 
 class SitePiecesGiven(Value, frozen=True, tag="site_pieces_given"):
-    """The first piece that was asked for, and as many of the next as fit."""
+    """The first requested piece, and as many of the following ones as fit."""
 
     nonce: Bytes32
     pieces: Annotated[tuple[CarriedBytes, ...], msgspec.Meta(min_length=1, max_length=SITE_PIECES_MAX)]
 
 
 class AskEvents(Value, frozen=True, tag="ask_events"):
-    """Asks for the events of one stream from message `since` on, and for those that come."""
+    """Subscribes to the events of one stream, from message number `since` on."""
 
     service: Hash
     stream: Word
@@ -123,7 +123,7 @@ class NumberedEvent(Part, frozen=True):
 
 
 class EventsShown(Value, frozen=True, tag="events_shown"):
-    """All events of the stream from message `since` to before `until`. With `is_cut`, the member has no older ones."""
+    """The stream's events from message `since` to before `until`. `is_cut` means that older events are unavailable."""
 
     service: Hash
     stream: Word
@@ -134,11 +134,11 @@ class EventsShown(Value, frozen=True, tag="events_shown"):
 
 
 class AskReadNotes(Value, frozen=True, tag="ask_read_notes"):
-    """A sealed question. Reads are not in the history, so only the member that ran one knows how it went."""
+    """A sealed request for a member's notes on its reads. Reads are not in the history, so no other member has them."""
 
 
 class ReadNote(Part, frozen=True):
-    """Something that has happened `times` times, last at `time_ms`, and what the app has printed then."""
+    """Something that has happened in `times` reads, last at `time_ms`. `log` is what the app printed then."""
 
     time_ms: Ms
     times: Count
@@ -148,7 +148,7 @@ class ReadNote(Part, frozen=True):
 
 
 class ReadNotes(Value, frozen=True, tag="read_notes"):
-    """What a member has noted since it started, the oldest first."""
+    """A member's notes on the reads that it has run since it started, oldest first."""
 
     reads: Count
     load: ReadLoad

@@ -1,4 +1,4 @@
-"""The receipt that proves the record of a service, and one of its answers, offline (docs/adr/services.md)."""
+"""The receipt that proves a service's record, and one of its replies, offline (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from quorate.model.units import LEDGER_KEYS_MAX, MIB, Count
 from quorate.model.validators import Handovers
 
 SERVICE_FORMAT = "quorate service receipt 1"
-"""The first field of a receipt's file."""
+"""The first field of a service receipt file."""
 
 
 class RecordProof(Value, frozen=True, tag="record_proof"):
-    """An event in the ledger's log, such as a `ServiceChanged`, with all that a reader needs beside the genesis."""
+    """A ledger event, such as a `ServiceChanged`, with everything needed to verify it against the genesis."""
 
     proven: Proven
     handovers: Handovers
@@ -29,7 +29,7 @@ class RecordProof(Value, frozen=True, tag="record_proof"):
 
 
 class MemberWord(Part, frozen=True):
-    """A statement that a member has signed with its identity."""
+    """A statement that a member has signed with its identity key."""
 
     signed: Signed
     stamp: Stamp
@@ -37,20 +37,20 @@ class MemberWord(Part, frozen=True):
 
 
 class AskAttested(Value, frozen=True, tag="ask_attested"):
-    """A sealed question: the member signs what its history has for message `number`."""
+    """A sealed request that the member sign the entry of its history for message `number`."""
 
     number: Count
 
 
 class AnswerAttested(Value, frozen=True, tag="answer_attested"):
-    """`answered` has the `MessageAnswered`. `head` is the `ServiceHead` after its slot, under the same stamp."""
+    """The response: a signed `MessageAnswered`, and the `ServiceHead` after its slot, under the same stamp."""
 
     answered: MemberWord
     head: Signed
 
 
 class ServiceReceipt(Value, frozen=True, tag="service_receipt"):
-    """The members that `seats` names have signed one `MessageAnswered`, which has the digests of request and reply."""
+    """A request and its reply. `words` are the members' signatures over their digests; `seats` proves who they are."""
 
     size_max = 16 * MIB
 

@@ -1,4 +1,4 @@
-"""A release is one version of the program of a service. The folders that it names lie in pieces."""
+"""A release is one version of a service's program. Its files are stored as pieces: content-addressed chunks."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ EDITION = 2
 NATIVE_EDITION = 3
 """The edition of Python apps that run on the native runtime."""
 LOCK_PATH = PACKAGES + "environment.lock"
-"""The file of a native release that has its encoded `EnvironmentLock`."""
+"""The file of a native release that holds its encoded `EnvironmentLock`."""
 OWN_WHEELS_FOLDER = PACKAGES + "wheels/"
-"""The folder of a native release that has the locked wheels which no index serves, by their file names."""
+"""The directory in which a native release includes the locked wheels that no package index serves."""
 NATIVE_FUEL = 10**7
-"""The flat bill of a native call: about what a small request takes in WebAssembly. Members refuse a lower one."""
+"""The flat fuel billed for a native call, about that of a small WebAssembly request. Members refuse a lower value."""
 RUN_MS_MIN = 100
 RUN_MS_DEFAULT = 10_000
 RUN_MS_MAX = 60_000
@@ -31,7 +31,7 @@ UPLOAD_BYTES_DEFAULT = 16 * MIB
 
 
 class FolderItem(Part, frozen=True):
-    """A file or a folder. `size_bytes` of a folder is what everything in it counts towards the limit of the state."""
+    """A file or a directory. For a directory, `size_bytes` is what its contents count towards the state limit."""
 
     name: Annotated[str, msgspec.Meta(min_length=1, max_length=NAME_BYTES_MAX)]
     is_folder: bool
@@ -40,7 +40,7 @@ class FolderItem(Part, frozen=True):
 
 
 class FolderListing(Value, frozen=True, tag="folder_listing"):
-    """The content of one folder, sorted by name."""
+    """The contents of one directory, sorted by name."""
 
     size_max = 2 * MIB
 
@@ -48,19 +48,18 @@ class FolderListing(Value, frozen=True, tag="folder_listing"):
 
 
 class Release(Value, frozen=True, tag="release"):
-    """`files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a
-    site has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one
-    request. With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value.
-    `migrate` is `module:function`, which runs once when a Python app of edition 2 takes over.
-    `inherits_state` says that edition 1 may have written the state, with `instance/` at its top.
+    """One version of a service's program.
 
-    A native release has a `native_entry`, which names the edition of the native runtime as the entry of a native job
-    does. It has no `runtime`, and its lock is at `LOCK_PATH`. Its field `edition` is 2, because protocol 10 has fixed
-    that field's bound; `app_edition` is the number that users see. `run_ms` limits the time of one request, and `fuel`
-    is what each call is billed.
-
-    `upload_bytes` limits the body of a request and of the reply to a read. With 0, these have the limits of
-    protocol 10."""
+    - `files` is the digest of its directory. `runtime` is that of a Python runtime, or None.
+    - `entry` is `module:name` of a WSGI app, or the path of a WASI module. A static site has none.
+    - `memory_bytes` and `fuel` limit one request. `every_ms` sets a timer. `environment` has NAME=value entries.
+    - `migrate` is a `module:function` that runs once when a Python app of edition 2 takes over.
+    - `inherits_state` means that edition 1 may have written the state, with `instance/` at its root.
+    - `upload_bytes` limits the body of a request and of the reply to a read. 0 means the limits of protocol 10.
+    - A native release names the native runtime's edition in `native_entry`, has no `runtime`, and has its lock at
+      `LOCK_PATH`. Its `edition` is 2, the highest that protocol 10 allows; users see `app_edition`. `run_ms` limits the
+      time of one request, and `fuel` is billed for each call.
+    """
 
     size_max = 32 * KIB
 
@@ -82,7 +81,7 @@ class Release(Value, frozen=True, tag="release"):
     upload_bytes: Annotated[int, msgspec.Meta(ge=0, le=UPLOAD_BYTES_MAX), Since(11)] = 0
 
     def __post_init__(self) -> None:
-        """Only a Python app with the tree of edition 2 can be native."""
+        """Only a Python app whose `edition` is 2 can be native."""
         if self.is_native and (self.kind, self.edition) != ("python", EDITION):
             raise InvalidField(f"only a Python app of edition {EDITION} can name a native runtime", field="edition")
 
@@ -98,8 +97,8 @@ class Release(Value, frozen=True, tag="release"):
 
 
 class ReleaseOrder(Value, frozen=True, tag="release_order"):
-    """The owner makes the piece `release` the program of the service. The first `version` is 1. An order counts only
-    right after the version before it, so nobody can bring an old one again."""
+    """The owner's order to deploy the release with the digest `release`. Versions count from 1. An order is valid only
+    directly after the previous version, so an old order cannot be replayed."""
 
     service: Hash
     version: Count
@@ -122,6 +121,6 @@ class GiveServiceKey(Value, frozen=True, tag="give_service_key"):
 
 
 class AskServiceKey(Value, frozen=True, tag="ask_service_key"):
-    """A new member asks the others for the key."""
+    """A new member's request to the other members for the service's key."""
 
     service: Hash

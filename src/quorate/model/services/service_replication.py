@@ -1,4 +1,6 @@
-"""The messages between the members of a service, and between them and a gateway. The connection shows who sent them."""
+"""The messages among a service's members, and between them and a gateway. The connection authenticates the sender.
+A *slot* is a batch of ordered messages, and a *letter* is a message to another service (see `service_slot.py`).
+"""
 
 from __future__ import annotations
 
@@ -29,8 +31,8 @@ from quorate.model.units import KIB, Bytes32, Count, Hash, Node
 
 
 class SlotDrafted(Value, frozen=True, tag="slot_drafted"):
-    """The leader of a native service asks the members to run a slot that has no decision yet. `agreed` proves the place
-    that it follows, unless the term starts there."""
+    """The request of a native service's leader to run a draft: a slot whose results are not decided yet. `agreed`
+    proves the preceding slot, unless the term starts here."""
 
     first_protocol = 11
 
@@ -41,7 +43,7 @@ class SlotDrafted(Value, frozen=True, tag="slot_drafted"):
 
 
 class DraftRan(Value, frozen=True, tag="draft_ran"):
-    """The sender's result for a draft. Its `logs` need not be equal to those of others, and are not signed."""
+    """The sender's result for a draft. `logs` are not signed, and may differ between members."""
 
     first_protocol = 11
 
@@ -50,8 +52,8 @@ class DraftRan(Value, frozen=True, tag="draft_ran"):
 
 
 class SlotOpened(Value, frozen=True, tag="slot_opened"):
-    """A slot with its leader's signature. `agreed` proves the place that it follows, unless the term starts there.
-    `results` bear out its decision, unless the ledger requires the slot."""
+    """A slot with its leader's signature. `agreed` proves the preceding slot, unless the term starts here. `results`
+    justify the slot's decision, unless the ledger's record prescribes this slot."""
 
     signed: SignedLead
     slot: MessageSlot
@@ -60,7 +62,7 @@ class SlotOpened(Value, frozen=True, tag="slot_opened"):
 
 
 class SlotRan(Value, frozen=True, tag="slot_ran"):
-    """The sender's signature over a result. The lead comes along, so that members notice if they got different ones."""
+    """The sender's signed result of a slot. It quotes the leader's proposal, so that conflicting ones are detected."""
 
     signed: SignedLead
     result: SlotResult
@@ -68,7 +70,7 @@ class SlotRan(Value, frozen=True, tag="slot_ran"):
 
 
 class SeatBeat(Value, frozen=True, tag="seat_beat"):
-    """The sender is there, and this is the last slot that it saw agreed. A member that knows more answers."""
+    """A heartbeat with the last slot that the sender saw agreed. A member that is further ahead responds."""
 
     service: Hash
     term: Count
@@ -76,7 +78,7 @@ class SeatBeat(Value, frozen=True, tag="seat_beat"):
 
 
 class LeaderDoubted(Value, frozen=True, tag="leader_doubted"):
-    """The sender wishes for the next term, and for one `without` this member."""
+    """The sender's call for a new term with a new leader, and for the removal of the member `without`, if set."""
 
     service: Hash
     term: Count
@@ -84,20 +86,20 @@ class LeaderDoubted(Value, frozen=True, tag="leader_doubted"):
 
 
 class VowGiven(Value, frozen=True, tag="vow_given"):
-    """A vow, for the other members. Each of them brings enough vows to the ledger."""
+    """A view-change vote, sent to the other members. Each member posts the votes to the ledger once it has enough."""
 
     signed: SignedVow
 
 
 class MessageSent(Value, frozen=True, tag="message_sent"):
-    """A gateway sends a message to the leader. Without an answer it sends it to all members, who pass it on."""
+    """A message from a gateway to the leader. Without a response, it is resent to all members, who forward it."""
 
     service: Hash
     message: ServiceMessage
 
 
 class MessageServed(Value, frozen=True, tag="message_served"):
-    """The agreed reply to a message. A gateway believes it by its proof, or if more members say it than can lie."""
+    """The agreed reply to a message. A gateway accepts it with a `proof`, or from more members than may be faulty."""
 
     answered: MessageAnswered
     reply: WebReply
@@ -105,7 +107,8 @@ class MessageServed(Value, frozen=True, tag="message_served"):
 
 
 class MessageRefused(Value, frozen=True, tag="message_refused"):
-    """The sender does not take the message with this id now, and `reply` says why. Another member may have taken it."""
+    """The sender refuses the message with this id for now, and `reply` says why. Another member may have accepted
+    it."""
 
     service: Hash
     message: Hash
@@ -113,14 +116,14 @@ class MessageRefused(Value, frozen=True, tag="message_refused"):
 
 
 class NamedLetter(Value, frozen=True, tag="named_letter"):
-    """What each member of a service signs for a letter that it saw agreed. The receiver knows it by `name`."""
+    """What each member signs for a letter that it saw agreed. `name` identifies the letter to the receiving service."""
 
     letter: ServiceLetter
     name: Bytes32
 
 
 class LetterSent(Value, frozen=True, tag="letter_sent"):
-    """A member's signature, for the members of the service `to`. They answer with `MessageServed`."""
+    """A letter with one member's signature, for the members of the service `to`. They respond with `MessageServed`."""
 
     to: Hash
     named: NamedLetter
@@ -128,7 +131,7 @@ class LetterSent(Value, frozen=True, tag="letter_sent"):
 
 
 class LetterWarrant(Value, frozen=True, tag="letter_warrant"):
-    """The warrant of a message that message `number` of `service` has sent as a letter."""
+    """The proof that a message is a letter that `service` sent while handling its message `number`."""
 
     service: Hash
     number: Count
@@ -136,8 +139,8 @@ class LetterWarrant(Value, frozen=True, tag="letter_warrant"):
 
 
 class GatewayWarrant(Value, frozen=True, tag="gateway_warrant"):
-    """The warrant of a visitor's message: `gateway` has signed service, name and request. Without an `Idempotency-Key`,
-    the name follows from `salt` and the request."""
+    """The proof that a visitor's message came through `gateway`, which signs the service, the message's name and the
+    request. Without an `Idempotency-Key`, the name is derived from `salt` and the request."""
 
     first_protocol = 10
 

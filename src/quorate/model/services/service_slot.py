@@ -1,7 +1,8 @@
-"""How the members of a service order and run its messages (docs/adr/services.md).
+"""The statements with which the members of a service order and run its messages (docs/adr/services.md).
 
-Members sign these statements with the Ed25519 key of their seat. Their identity would be three times slower.
-The ledger sees `SlotLead`, `SlotResult` and `Vow`. They hold only numbers and digests.
+A *slot* is a batch of messages, a *head* is the service's state after a slot, and a *letter* is a message to another
+service. Members sign with their replica's Ed25519 key, because their identity key would be three times slower. The
+ledger sees only `SlotLead`, `SlotResult` and `Vow`, which hold only numbers and digests.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ SLOT_MESSAGES_MAX = 64
 SLOT_BYTES_MAX = 3 * MIB
 MESSAGE_LOG_BYTES_MAX = 8 * KIB
 SENT_MAX = 16
-"""The most events, and the most letters, of one message."""
+"""The maximum number of events, and of letters, that one message may produce."""
 SENT_BYTES_MAX = 16 * KIB
 
 Ed25519Signature: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=64, max_length=64)]
@@ -33,8 +34,8 @@ MessageOrigin: TypeAlias = Literal["visitor", "timer", "owner", "service"]
 
 
 class ServiceMessage(Value, frozen=True, tag="service_message"):
-    """A request that may change the state. Its `name` is secret: whoever knows it gets the reply. `warrant` proves its
-    origin. A tick has none, and under protocol 9 a visitor has none."""
+    """A request that may change the state. Its `name` is secret: anyone who knows it can get the reply. `warrant`
+    proves its origin. It is empty for a timer tick, and under protocol 9 for a visitor's message."""
 
     size_max = WebRequest.size_max + 16 * KIB
 
@@ -52,7 +53,7 @@ class SentFile(Part, frozen=True):
 
 
 class CallEnd(Value, frozen=True, tag="call_end"):
-    """All that members must have equal after a message to a native service. It is stored as a chunk."""
+    """The effects of one message to a native service, on which members must agree. It is stored as a chunk."""
 
     first_protocol = 11
 
@@ -65,17 +66,17 @@ class CallEnd(Value, frozen=True, tag="call_end"):
 
 
 class SlotDecision(Part, frozen=True):
-    """`ends` names the chunk with the `CallEnd` of each message. If the last message has none, it is undone. `logs` has
-    one member's log of each message."""
+    """The results chosen for a native service's slot. `ends` has the digest of each message's `CallEnd` chunk. If the
+    last message has none, it is rolled back. `logs` has one member's log of each message."""
 
     ends: MessageDigests
     logs: MessageLogs
 
 
 class MessageSlot(Value, frozen=True, tag="message_slot"):
-    """Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow.
-    A slot does not name its term, so the next leader can bring it again. The messages of a slot with a `decision` have
-    run before it was opened, and do not run again (docs/adr/services.md)."""
+    """A batch of ordered messages. The first has this `number`, and `before` is the digest of the preceding head. A
+    slot does not name its term, so that the next leader can propose it again. The messages of a slot with a `decision`
+    have already run as a draft, and do not run again (docs/adr/services.md)."""
 
     size_max = SLOT_BYTES_MAX
 
@@ -88,17 +89,17 @@ class MessageSlot(Value, frozen=True, tag="message_slot"):
 
 
 class Milestone(Part, frozen=True):
-    """A place in the history: `count` messages have led to the head with this digest."""
+    """A position in the history: `count` messages have led to the head with this digest."""
 
     count: Count
     head: Hash
 
 
 class ServiceHead(Value, frozen=True, tag="service_head"):
-    """A service after `count` messages. `before` is the digest of the former head, and `slot` that of the slot between
-    them. `leaves` is the root over the answers, events and letters of that slot. `state`, `release` and `former` name
-    pieces. Fuel, minutes with a message, and bytes of history are sums since the first message. `tick_ms` is the time
-    of the last tick; no ticks come while the app has `paused` them."""
+    """A service after `count` messages. `before` is the digest of the previous head, and `slot` that of the slot
+    between them. `leaves` is the Merkle root over that slot's replies, events and letters. `state`, `release` and
+    `former` (the previous release) are digests of chunks. `fuel`, `minutes` (with a message) and `history_bytes` are
+    running totals. `tick_ms` is the time of the last timer tick; there are no ticks while the app has `paused` them."""
 
     service: Hash
     count: Count
@@ -119,7 +120,7 @@ class ServiceHead(Value, frozen=True, tag="service_head"):
 
 
 class SlotLead(Value, frozen=True, tag="slot_lead"):
-    """The leader of `term` puts the slot with this digest after `before`."""
+    """The proposal by the leader of `term` that the slot with this digest follows `before`."""
 
     service: Hash
     term: Count
@@ -133,7 +134,7 @@ class SignedLead(Part, frozen=True):
 
 
 class SlotResult(Value, frozen=True, tag="slot_result"):
-    """A member has run the slot in `term`, and reached `after`. `leaves` is as in that head."""
+    """A member's statement that it ran the slot in `term`, and reached the head `after`, with these `leaves`."""
 
     service: Hash
     term: Count
@@ -151,8 +152,8 @@ SeatSignatures: TypeAlias = Annotated[tuple[SeatSignature, ...], msgspec.Meta(ma
 
 
 class DraftResult(Value, frozen=True, tag="draft_result"):
-    """In `term`, a member has run the `messages` with these digests on the head `before`, with the clock at `time_ms`.
-    `ends` names the chunk with the `CallEnd` of each."""
+    """A member's statement that in `term` it ran the `messages` with these digests on the head `before`, with the clock
+    at `time_ms`. `ends` has the digest of each message's `CallEnd` chunk."""
 
     first_protocol = 11
 
@@ -177,9 +178,9 @@ class AgreedSlot(Part, frozen=True):
 
 
 class Vow(Value, frozen=True, tag="vow"):
-    """The member signs no more results in `term`. `agreed` is the last slot that it saw agreed in this term, and `open`
-    the one that it holds after that, or after the start of the term. `twice` has two leads for one place, if it saw
-    such. It wishes the next term to be `without` this member."""
+    """A view-change vote: the member promises to sign no more results in `term`. `agreed` is the last slot that it saw
+    agreed in this term, and `open` is the proposal that it holds for the next slot. `twice` has two conflicting
+    proposals of the leader, if it saw any. `without` names a member to remove in the next term."""
 
     service: Hash
     term: Count
@@ -195,8 +196,8 @@ class SignedVow(Part, frozen=True):
 
 
 class MessageAnswered(Value, frozen=True, tag="message_answered"):
-    """A leaf: the message with this id had this `number`, and got this reply from this release. `request` and `reply`
-    are digests of the values. `rest` is a keyed digest of state, log and fuel, which a visitor must not guess."""
+    """A Merkle leaf: the message with this id had this `number`, and got this reply from this release. `request` and
+    `reply` are digests. `rest` covers state, log and fuel, and is keyed so that a visitor cannot test guesses."""
 
     service: Hash
     number: Count
@@ -209,7 +210,7 @@ class MessageAnswered(Value, frozen=True, tag="message_answered"):
 
 
 class StreamEvent(Value, frozen=True, tag="stream_event"):
-    """A leaf: message `number` has written the file `/out/stream/NAME`."""
+    """A Merkle leaf: the app wrote the file `/out/stream/NAME` while handling message `number`."""
 
     service: Hash
     number: Count
@@ -218,7 +219,7 @@ class StreamEvent(Value, frozen=True, tag="stream_event"):
 
 
 class ServiceLetter(Value, frozen=True, tag="service_letter"):
-    """A leaf: message `number` has written the file `/out/send/NAME`, for the service of that name."""
+    """A Merkle leaf: the app wrote `/out/send/NAME`, for the service of that name, while handling message `number`."""
 
     service: Hash
     number: Count
@@ -227,7 +228,7 @@ class ServiceLetter(Value, frozen=True, tag="service_letter"):
 
 
 class LeafProof(Part, frozen=True):
-    """The place of a leaf among the `size` leaves of an agreed slot."""
+    """The Merkle proof of one of the `size` leaves of an agreed slot."""
 
     agreed: AgreedSlot
     index: Count
@@ -236,7 +237,7 @@ class LeafProof(Part, frozen=True):
 
 
 class MessageOutcome(Part, frozen=True):
-    """What one message has led to. `state` is the state after it."""
+    """The effects of one message. `state` is the state after it."""
 
     answered: MessageAnswered
     reply: WebReply
@@ -248,7 +249,7 @@ class MessageOutcome(Part, frozen=True):
 
 
 class SlotEntry(Value, frozen=True, tag="slot_entry"):
-    """One slot in the history. The digest of `head` covers all of it but `agreed`, which may be missing."""
+    """One slot in the history. The digest of `head` covers every field except `agreed`, which may be None."""
 
     size_max = 128 * MIB
 

@@ -1,4 +1,4 @@
-"""How many requests a service has served, how fast, and with which status. Members count, and nobody votes on it."""
+"""How many requests a service has served, how fast, and with which status. Each member counts; there is no vote."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.model.units import Bytes32, Count, Hash, Ms
 
 TRAFFIC_MINUTES = 60
 STATUS_CLASSES = ("2xx", "3xx", "4xx", "5xx", "undone")
-"""An undone message is only in the last class, although its status is 503."""
+"""A message that was rolled back counts only as `undone`, although its status is 503."""
 LATENCY_BOUNDS_MS: tuple[int, ...] = (
     *(step * 10**power for power in range(4) for step in (1, 2, 3, 5, 7)),
     10_000,
@@ -29,8 +29,8 @@ CountingStart: TypeAlias = Literal["opened", "restarted", "joined"]
 
 
 class RequestCounts(Part, frozen=True):
-    """Requests by `STATUS_CLASSES`, and those that were timed by `LATENCY_BOUNDS_MS`. The last bucket has no bound.
-    `total_ms` is the sum of the times."""
+    """Request counts by `STATUS_CLASSES`, and a histogram of the timed requests by `LATENCY_BOUNDS_MS`, whose last
+    bucket has no bound. `total_ms` is the sum of the times."""
 
     statuses: ByStatus
     latencies: ByLatency
@@ -38,8 +38,8 @@ class RequestCounts(Part, frozen=True):
 
 
 class TrafficMinute(Part, frozen=True):
-    """A member counts the reads that it has run, and all messages of visitors. It times messages only as the leader.
-    `minute` counts from 1970."""
+    """One member's counts for one minute since 1970: the reads that it ran, and all visitors' messages. It measures the
+    latency of messages only while it is the leader."""
 
     minute: Count
     reads: RequestCounts
@@ -47,14 +47,14 @@ class TrafficMinute(Part, frozen=True):
 
 
 class AskTraffic(Value, frozen=True, tag="ask_traffic"):
-    """A sealed question of the owner. It is the only one that may also be sealed with the key of a `TrafficGrant`."""
+    """The owner's sealed request for the counts. No other request may be sealed with the key of a `TrafficGrant`."""
 
     first_protocol = 11
 
 
 class TrafficShown(Value, frozen=True, tag="traffic_shown"):
-    """The recent minutes that had requests. The member has counted since `since_ms`, and `start` says why.
-    `is_site` says that the service is a static site now, whose requests reach no member."""
+    """The recent minutes that had requests. The member has counted since `since_ms`, and `start` is what happened then.
+    `is_site` means that the service is now a static site, whose requests reach no member."""
 
     first_protocol = 11
 
@@ -65,7 +65,7 @@ class TrafficShown(Value, frozen=True, tag="traffic_shown"):
 
 
 class ReadWithdrawn(Value, frozen=True, tag="read_withdrawn"):
-    """The gateway has used the response of another member to this read, so the receiver does not count it."""
+    """A notice that the gateway used another member's response to this read, so the receiver must not count it."""
 
     first_protocol = 11
 
@@ -74,14 +74,14 @@ class ReadWithdrawn(Value, frozen=True, tag="read_withdrawn"):
 
 
 class TrafficGrant(Part, frozen=True):
-    """A key and a permit with which a node can ask `AskTraffic`, and nothing else."""
+    """A key and a permit with which a node can send `AskTraffic`, and nothing else."""
 
     secret: Bytes32
     permit: OwnerPermit
 
 
 class TrafficExport(Value, frozen=True, tag="traffic_export"):
-    """The owner's node adds the traffic of this service to its metrics. Without a `grant`, it stops doing so."""
+    """Asks the owner's node to add this service's traffic to its metrics, or without a `grant` to stop doing so."""
 
     first_protocol = 11
 

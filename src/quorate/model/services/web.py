@@ -1,4 +1,4 @@
-"""HTTP requests and replies, as a service gets and gives them."""
+"""The HTTP requests and replies of a service. A *message* is a request that may change state; a *read* may not."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import KIB, MIB, Hash, Word
 
 REQUEST_BYTES_MAX = MIB
-"""The largest body that a request carries itself. A larger one is an upload, and travels in chunks."""
+"""The largest body that is included in a request. A larger one is an upload, and is sent in chunks."""
 UPLOAD_BYTES_MAX = 60 * MIB
-"""The highest upload limit that an owner can set. A reply with its headers must fit the output of WebAssembly."""
+"""The highest upload limit that an owner can set. A reply and its headers must fit into WebAssembly's output limit."""
 MESSAGE_REPLY_BYTES_MAX = MIB
-"""The largest body of the reply to a message. It stays in the history."""
+"""The largest body of the reply to a message, which is stored in the history."""
 READ_REPLY_BYTES_MAX = 3 * MIB
 HEADERS_MAX = 64
 HEADERS_BYTES_MAX = 32 * KIB
-"""For all headers together. Whoever makes a request or a reply keeps to it."""
+"""The limit for all headers together. The code that builds a request or a reply must enforce it."""
 LINE_CHARACTERS_MAX = 8 * KIB
 OWN_PATHS = "/_quorate/"
-"""No visitor reaches a path of the app that begins so. Ticks and letters arrive there."""
+"""The prefix of the app's internal paths, which visitors cannot reach. Timer ticks and other services use them."""
 READING_METHODS = ("GET", "HEAD", "OPTIONS")
 WEB_METHODS = (*READING_METHODS, "POST", "PUT", "PATCH", "DELETE")
 HOP_HEADERS = ("connection", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade")
-"""They speak of one connection, so nobody passes them on."""
+"""Hop-by-hop headers, which apply to one connection and are never forwarded."""
 TICKS_HEADER = "quorate-ticks"
-"""A reply with the value `pause` ends the ticks until the next message."""
+"""A reply that sets this header to `pause` stops the timer ticks until the next message."""
 _HEADER_NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,64}")
 _HEADER_VALUE = re.compile(r"[\t\x20-\x7e\x80-\xff]*")
 
@@ -39,7 +39,7 @@ WebLine: TypeAlias = Annotated[str, msgspec.Meta(max_length=LINE_CHARACTERS_MAX)
 
 
 class WebHeader(Part, frozen=True):
-    """`name` is in lower case."""
+    """An HTTP header, with its `name` in lower case."""
 
     name: Word
     value: WebLine
@@ -49,14 +49,14 @@ WebHeaders: TypeAlias = Annotated[tuple[WebHeader, ...], msgspec.Meta(max_length
 
 
 class ChunkedBody(Part, frozen=True):
-    """A body that travels beside its request or reply, as the file of Merkle chunks with this `root`."""
+    """A body that is sent separately from its request or reply, as a chunked file with this Merkle `root`."""
 
     root: Hash
     size_bytes: Annotated[int, msgspec.Meta(ge=REQUEST_BYTES_MAX + 1, le=UPLOAD_BYTES_MAX)]
 
 
 class WebRequest(Value, frozen=True, tag="web_request"):
-    """`target` has path and query, as they were sent. With `chunked`, `body` is empty."""
+    """An HTTP request. `target` has the path and the query as they were sent. With `chunked`, `body` is empty."""
 
     size_max = REQUEST_BYTES_MAX + 4 * HEADERS_BYTES_MAX
 
@@ -68,7 +68,7 @@ class WebRequest(Value, frozen=True, tag="web_request"):
 
 
 class WebReply(Value, frozen=True, tag="web_reply"):
-    """What an app has answered, or what Quorate answers in its place. Only the reply to a read can be `chunked`."""
+    """The reply of an app, or of Quorate in its place. Only the reply to a read can be `chunked`."""
 
     status: Annotated[int, msgspec.Meta(ge=200, le=599)]
     headers: WebHeaders
@@ -77,12 +77,12 @@ class WebReply(Value, frozen=True, tag="web_reply"):
 
 
 def count_body_bytes(value: WebRequest | WebReply) -> int:
-    """Return the size of the body, whether it is carried or travels in chunks."""
+    """Return the size of the body, whether it is included or sent in chunks."""
     return value.chunked.size_bytes if value.chunked else len(value.body)
 
 
 def steps_of(target: str) -> list[str]:
-    """The names in a path, as the most lenient app would read them."""
+    """Return the segments of the path, split and unquoted as the most lenient app would do it."""
     return [step for step in re.split(r"[/\\]", unquote(target.partition("?")[0])) if step not in ("", ".")]
 
 
@@ -91,20 +91,20 @@ def is_own_path(target: str) -> bool:
 
 
 def is_plain_path(target: str) -> bool:
-    """Whether it begins with /, and has neither `..` nor a zero byte."""
+    """Return whether the path begins with `/`, and has neither `..` nor an encoded zero byte."""
     return target.startswith("/") and ".." not in steps_of(target) and "%00" not in target.partition("?")[0]
 
 
 def is_plain_header(header: WebHeader) -> bool:
-    """Whether HTTP can carry it as one line."""
+    """Return whether the header's name and value are valid for one line of HTTP."""
     return bool(_HEADER_NAME.fullmatch(header.name) and _HEADER_VALUE.fullmatch(header.value))
 
 
 def header_of(value: WebRequest | WebReply, name: str) -> str:
-    """The first header of this name, or an empty text."""
+    """Return the value of the first header with this name, or an empty string."""
     return next((header.value for header in value.headers if header.name == name), "")
 
 
 def sentence(status: int, text: str) -> WebReply:
-    """A reply of one line of text."""
+    """Return a plain-text reply with one line."""
     return WebReply(status, (WebHeader("content-type", "text/plain; charset=utf-8"),), text.encode() + b"\n")

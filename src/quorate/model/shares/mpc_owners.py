@@ -1,7 +1,7 @@
-"""Several owners compute on shares of their own tables (docs/adr/secret-shares.md).
+"""Joint computation on secret shares of several owners' tables (docs/adr/secret-shares.md).
 
-A proposal says what is computed, on whose data, by which operators. Each owner that joins signs a consent. Proposal and
-consents together are the program of the job, so the job's id covers them, and its receipt shows them.
+A proposal states what is computed, on whose data, and by which operators. Each owner that joins signs a consent. The
+proposal and the consents form the job's program, so the job's id covers them, and its receipt shows them.
 """
 
 from typing import Annotated, ClassVar, TypeAlias
@@ -23,11 +23,11 @@ OWNERS_MEDIA = "application/vnd.quorate.owners"
 CONSENT_DOMAIN = "consent"
 _THREE = msgspec.Meta(max_length=PARTS)
 WrapBytes: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=96 * KIB)]
-"""The wrapped key of a member, or the `OwnerKeys` for it."""
+"""The key that is wrapped for one member, or an encoded `OwnerKeys` for that member."""
 
 
 class DataOwner(Part, frozen=True):
-    """`name` is the proposer's word for `account`. The owner gives the next `inputs` inputs of the plan."""
+    """One owner of data. `name` is the proposer's label for `account`. It supplies the plan's next `inputs` inputs."""
 
     name: Word
     account: Node
@@ -35,9 +35,9 @@ class DataOwner(Part, frozen=True):
 
 
 class OwnersProposal(Value, frozen=True, tag="proposal"):
-    """Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
-    input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
-    not see: the names of the columns. No owner gives its keys after `expires_ms`."""
+    """A proposed computation, whose result only `proposer` learns. It runs only if at least `least` owners give their
+    keys, which none does after `expires_ms`. Each owner's last input is the number 1, and the last output is their sum.
+    `sheet` is the digest of the part that operators do not see, such as the names of the columns."""
 
     size_max: ClassVar[int] = 8 * MIB
 
@@ -51,7 +51,7 @@ class OwnersProposal(Value, frozen=True, tag="proposal"):
     expires_ms: Ms
 
     def __post_init__(self) -> None:
-        """No name or account comes twice. `operators` are three, sorted. `least` is 2 to the number of owners."""
+        """Names and accounts are unique. There are three `operators`, sorted. `least` is from 2 to the owner count."""
         names, accounts = {one.name for one in self.owners}, {one.account for one in self.owners}
         for name in (*sorted(names), *self.operators):
             check_name(name, "proposal")
@@ -78,8 +78,8 @@ class OwnersProposal(Value, frozen=True, tag="proposal"):
 
 
 class Consent(Value, frozen=True, tag="consent"):
-    """The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows`
-    is a keyed digest of the sorted keys of its rows. Otherwise it is zero."""
+    """The consent of the owner at position `owner` of a proposal, naming its three sealed shares. If tables are joined,
+    `rows` is a keyed digest of the sorted keys of its rows. Otherwise it is zero."""
 
     size_max: ClassVar[int] = KIB
 
@@ -100,7 +100,7 @@ class Consent(Value, frozen=True, tag="consent"):
 
 
 class SignedConsent(Part, frozen=True):
-    """`signature` is the owner's, over the digest of the consent."""
+    """A consent with the owner's signature over its digest."""
 
     consent: Consent
     bundle: KeyBundle
@@ -117,8 +117,8 @@ class Gathering(Value, frozen=True, tag="gathering"):
 
 
 class OwnerKeys(Value, frozen=True, tag="owner_keys"):
-    """The wrap of an assignment in such a job: that of the proposer, and one for each consent. The wrap of an owner
-    that has dropped out is empty."""
+    """The wrapped keys in an assignment of a job with several owners: the proposer's, and one for each consent. The
+    entry of an owner that has dropped out is empty."""
 
     proposer: KeyBytes
     owners: Annotated[tuple[KeyBytes, ...], msgspec.Meta(max_length=OWNERS_MAX)]
@@ -129,5 +129,5 @@ def has_owners(core: JobCore) -> bool:
 
 
 def plan_in(core: JobCore, program: bytes) -> bytes:
-    """The plan in the program of a job on shares. Raises MalformedBytes."""
+    """Return the plan from the program of a job on secret shares, or raise MalformedBytes."""
     return decode(program, Gathering).proposal.plan if has_owners(core) else program

@@ -1,4 +1,4 @@
-"""The messages of the three parties of a shares job: to each other beside their frames, and to the client."""
+"""The control messages among the three parties of a job on secret shares, and their reports to the client."""
 
 from typing import Annotated, Literal
 
@@ -11,7 +11,7 @@ PLACES = (1, 2, 3)
 TWO_CAN_READ = "Any two of them together could read your data."
 MARK_BYTES = 16
 MARKED_ROUNDS_MAX = 900
-"""A record has marks of so many rounds, so that it fits into a log."""
+"""A record has message digests (marks) for at most this many rounds, so that it fits into a log."""
 _Marks = Annotated[bytes, msgspec.Meta(max_length=MARK_BYTES * MARKED_ROUNDS_MAX)]
 PartyStage = Literal["queued", "ready", "done", "failed"]
 SessionFault = Literal[
@@ -29,12 +29,12 @@ FAULTS: dict[SessionFault, str] = {
     "attempts": "began three times, and was interrupted each time",
     "worker": "could not compute: its worker ended, or was too slow",
 }
-"""Each text continues the name of a party."""
+"""The text for each error code, to follow the name of a party."""
 
 
 class Greeting(Value, frozen=True, tag="greeting"):
-    """A party sends this to both peers at each change and each second, under their pair seed. It is `queued` until it
-    has a slot. `frames` is how many it has sent to this peer in this attempt, so that a loss shows."""
+    """A party's status, sent to each peer on every change and every second, under the seed that the two share. `frames`
+    counts the data frames sent to this peer in this attempt, so that a loss can be detected."""
 
     size_max = KIB
 
@@ -53,8 +53,8 @@ class LineRecord(Part, frozen=True):
 
 
 class SessionRecord(Value, frozen=True, tag="session_record"):
-    """One party's account of its last attempt. It is the sealed log of its claim. `peer` is the place that `fault`
-    names, or 0. `nonces` and `lines` are in the order of the places, and empty if no attempt began."""
+    """One party's report of its last attempt, which is the sealed log of its claim. `peer` is the party (1 to 3) that
+    the error `fault` refers to, or 0. `nonces` and `lines` are in party order, and empty if no attempt began."""
 
     size_max = 60 * KIB
 

@@ -1,6 +1,6 @@
 """Identities: the signature suites, and the bundle of public keys (protocol R9).
 
-The id of an account, its NodeId, is the digest of its first key bundle. The ledger records the present bundle of each
+The id of an account, its NodeId, is the digest of its first key bundle. The ledger records the current bundle of each
 account, so that keys can be replaced without a new id. The suite belongs to the bundle and not to single messages. Key
 sizes come from RFC 8032 (Ed25519) and FIPS 204 (ML-DSA).
 """
@@ -53,8 +53,8 @@ SIGNATURE_BYTES: dict[Suite, tuple[int, int]] = {
 
 class KeyBundle(Value, frozen=True, tag="key_bundle"):
     """All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a
-    new bundle from an earlier one. The digest of an account's first bundle is its NodeId. Keys from release 0.1.0
-    are `dateless`. Their NodeId is the digest of the bundle as that release wrote it, without these two fields."""
+    new bundle from an earlier one. The digest of an account's first bundle is its NodeId. Keys from release 0.1.0 are
+    `dateless`: their NodeId is the digest of the bundle without `created_ms` and `dateless`."""
 
     size_max = 4096
 

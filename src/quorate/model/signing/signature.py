@@ -1,7 +1,6 @@
-"""One signature for many values: a stamp signs the root of a Merkle tree, and each value is a leaf of this tree
-(protocol R8).
+"""Batch signatures: a stamp signs the root of a Merkle tree, and each signed value is a leaf of the tree (protocol R8).
 
-To find equivocation, compare leaves and never the bytes of signatures, because ML-DSA signatures differ each time.
+To detect equivocation, compare leaves and never signature bytes, because ML-DSA signatures differ each time.
 """
 
 from typing import Annotated
@@ -14,7 +13,7 @@ from quorate.model.signing.identity import Suite
 from quorate.model.units import Bytes32, Hash, Node
 
 BATCH_MAX = 1 << 16
-"""The most leaves of one stamp."""
+"""The maximum number of leaves under one stamp."""
 PATH_MAX = 16
 """The longest path: the height of a tree with BATCH_MAX leaves."""
 SALT_BYTES = 16
@@ -27,7 +26,7 @@ LeafPath = Annotated[tuple[Bytes32, ...], msgspec.Meta(max_length=PATH_MAX)]
 
 
 class Stamp(Value, frozen=True, tag="stamp"):
-    """`signer` has signed network, signer, suite, size and root. `suite` must be the one of the signer's key bundle."""
+    """A signature over network, signer, suite, size and root. `suite` must be that of the signer's key bundle."""
 
     size_max = 16384
 
@@ -40,8 +39,8 @@ class Stamp(Value, frozen=True, tag="stamp"):
 
 
 class Signature(Value, frozen=True, tag="signature"):
-    """Leaf `index` of the stamp. The salt hides other leaves: without it, somebody could guess a value and confirm the
-    guess by the digest in a path."""
+    """The proof that a value is leaf `index` of the stamp. Each leaf is salted, because otherwise a reader could guess
+    another leaf's value and confirm the guess with a digest in `path`."""
 
     size_max = 24576
 

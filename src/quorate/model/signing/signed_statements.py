@@ -21,7 +21,7 @@ Body = Annotated[bytes, msgspec.Meta(max_length=4 * MIB)]
 
 
 class Signed(Value, frozen=True, tag="signed"):
-    """A signed body with its noun and signer, and its leaf under the stamp with digest `stamp`."""
+    """A signed body with its type tag (`noun`) and signer, and its Merkle path to the stamp with digest `stamp`."""
 
     noun: Word
     body: Body
@@ -33,7 +33,7 @@ class Signed(Value, frozen=True, tag="signed"):
 
 
 INLINE_BLOB_BYTES_MAX = 32 << 10
-"""A blob up to this size is sent along. Larger ones are fetched."""
+"""A blob up to this size is included in the envelope. Larger blobs are fetched separately."""
 InlineBlob = Annotated[bytes, msgspec.Meta(max_length=INLINE_BLOB_BYTES_MAX)]
 
 
@@ -48,15 +48,16 @@ class Leaf(Part, frozen=True):
 
 
 class Plain(Part, frozen=True):
-    """One unsigned body of an envelope. Only its receiver has to believe it, and the connection shows who sent it."""
+    """One unsigned body of an envelope. It is never shown to third parties; the connection authenticates its sender."""
 
     noun: Word
     body: Body
 
 
 class Envelope(Value, frozen=True, tag="envelope"):
-    """Everything that one node sends to another at once: plain statements, leaves with their stamp, and the stamps of
-    quoted evidence. Plain statements come first, because the others may refer to them."""
+    """Everything that one node sends to another at once: unsigned statements, signed leaves with their stamp, the
+    stamps of quoted evidence, and blobs (`parcels`). Unsigned statements come first, because others may refer to
+    them."""
 
     size_max = 16 * MIB
     stamp: Stamp | None
@@ -70,8 +71,8 @@ ServiceState = Literal["serving", "drained", "left", "recovering"]
 
 
 class Hello(Value, frozen=True, tag="hello"):
-    """Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
-    receiver can notice a wrong clock. `service` says whether it takes new work."""
+    """A node's introduction: its key bundle, whose digest is its NodeId, and its current time, so that the receiver can
+    detect a wrong clock. `service` says whether it accepts new work."""
 
     bundle: KeyBundle
     role: Word
@@ -90,7 +91,7 @@ class Proven(Value, frozen=True, tag="proven"):
 
 
 def quoted(value: Value | Part) -> Iterator[Signed]:
-    """Every `Signed` inside `value`, at any depth, so that their stamps can be sent along."""
+    """Yield every `Signed` inside `value`, at any depth, so that their stamps can be sent along."""
     for name in _quoting(type(value)):
         yield from _quoted_in(getattr(value, name))
 
@@ -107,7 +108,7 @@ def _quoted_in(item: object) -> Iterator[Signed]:
 
 @cache
 def _quoting(kind: type[Value | Part]) -> tuple[str, ...]:
-    """The fields of a type that can have evidence. Most types have none and need no search."""
+    """Return the fields of a type that can contain a `Signed`. Most types have none, and need no search."""
     return tuple(name for name, hint in get_type_hints(kind).items() if _can_hold(hint))
 
 

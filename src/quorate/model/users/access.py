@@ -12,8 +12,8 @@ from quorate.model.units import KIB, Bytes32, Hash, Ms, Node
 
 
 class DoorAddress(msgspec.Struct, frozen=True):
-    """Where an API is: `http://`, `https://` or `unix:` and a path. `authority` has certificates in PEM that the
-    client trusts in place of the system's. `server_name` replaces the host in that check. `node` is hexadecimal."""
+    """The address of an API: `http://`, `https://`, or `unix:` and a path. `authority` has PEM certificates that the
+    client trusts instead of the system's. `server_name` replaces the host in that check. `node` is a hexadecimal id."""
 
     url: str
     node: str = ""
@@ -22,8 +22,8 @@ class DoorAddress(msgspec.Struct, frozen=True):
 
 
 class SignIn(Value, frozen=True, tag="sign_in"):
-    """A challenge of one node. It can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
-    writes the address that it has dialled there, so a server at another address cannot pass the answer on."""
+    """A node's challenge, which can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
+    fills in the API address that it connected to, so that a server at another address cannot relay the response."""
 
     network: Hash
     node: Node
@@ -33,7 +33,7 @@ class SignIn(Value, frozen=True, tag="sign_in"):
 
 
 class SignInOrder(Value, frozen=True, tag="sign_in_order"):
-    """A challenge with the signature over its digest, in the domain `sign_in`, and the keys that made it."""
+    """A challenge with the signature over its digest, in the domain `sign_in`, and the signer's public keys."""
 
     size_max = 64 * KIB
     sign_in: SignIn
@@ -42,8 +42,8 @@ class SignInOrder(Value, frozen=True, tag="sign_in_order"):
 
 
 class JoinTenant(Value, frozen=True, tag="join_tenant"):
-    """The secret of an invitation, a sign-in of the key that joins, and the `register` with which this key opens its
-    account on the ledger."""
+    """A request to join a tenant: the secret of an invitation, a sign-in by the joining key, and the `register`
+    transaction that opens this key's account on the ledger."""
 
     size_max = 128 * KIB
     secret: Bytes32

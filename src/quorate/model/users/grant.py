@@ -19,8 +19,8 @@ GRANT_DOMAIN, GRANTEE_DOMAIN = "grant", "grantee"
 
 
 class Grantee(Value, frozen=True, tag="grantee"):
-    """The key for which others wrap what they grant. `signature` is over the digest of `seal_key`, so the node cannot
-    put a key of its own in its place."""
+    """The public key for which others wrap the keys that they grant. `signature` is over the digest of `seal_key`, so
+    that the node cannot substitute its own key."""
 
     size_max = 16 * KIB
     bundle: KeyBundle
@@ -58,7 +58,7 @@ class GrantOrder(Value, frozen=True, tag="grant_order"):
 
 
 class GrantView(msgspec.Struct, frozen=True):
-    """A grant that holds now. `owner` and `to` begin with `did:quorate:`."""
+    """A grant that is currently valid. `owner` and `to` begin with `did:quorate:`."""
 
     id: str
     owner: str

@@ -1,4 +1,4 @@
-"""Posts: what the people of a tenant say about one of its jobs, each under their signature (docs/adr/access.md)."""
+"""Signed posts by a tenant's users about one of its jobs: shares, comments and copies (docs/adr/access.md)."""
 
 from typing import Annotated, Literal
 
@@ -17,9 +17,9 @@ COMMENT_CHARACTERS_MAX = 2_000
 
 
 class JobPost(Value, frozen=True, tag="job_post"):
-    """A `share` has the recipient as `subject`, the id of a grant of the result as `nonce`, and the wrapped key of the
-    input as `content`. A `copy` has the new job as `subject`. A `comment` has `job` as `subject` too, and its text as
-    `content`, sealed if the job is."""
+    """One post about `job`. For a `share`, `subject` is the recipient, `nonce` is the id of a grant of the result, and
+    `content` is the wrapped key of the input. For a `copy`, `subject` is the new job. For a `comment`, `subject` is
+    `job` again, and `content` is the text, sealed if the job is sealed."""
 
     size_max = 9 * KIB
     first_protocol = 10
@@ -34,7 +34,7 @@ class JobPost(Value, frozen=True, tag="job_post"):
 
     @property
     def jobs(self) -> tuple[bytes, ...]:
-        """The jobs whose threads have it."""
+        """The jobs in whose threads this post appears."""
         return (self.job, self.subject) if self.kind == "copy" else (self.job,)
 
 

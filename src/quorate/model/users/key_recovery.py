@@ -1,5 +1,5 @@
-"""Keys that outlive a device: a recovery key in shares, and the order by which it replaces keys
-(docs/adr/access.md)."""
+"""Recovery of an account after its device is lost: a recovery key that is split into shares, and the transaction with
+which that key replaces the account's keys (docs/adr/access.md)."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from quorate.model.validators import Handovers
 
 SHARES_MAX = 8
 REPLACEMENTS_MAX = 32
-"""How often the keys of one account can be replaced. Every node keeps each replacement for ever."""
+"""How often the keys of one account can be replaced. Every node stores each replacement permanently."""
 KEPT_VAULTS_BYTES_MAX = 8 * KIB
 HOLDER_DOMAIN, RECOVERY_DOMAIN, NEW_KEYS_DOMAIN = "share holder", "recovery", "new keys"
 
 
 class HoldShares(Value, frozen=True, tag="hold_shares"):
-    """The signer is willing to hold shares that are wrapped for `seal_key`. `signature` is over the digest of that key,
-    so no node can put a key of its own in its place. It expires like a transfer."""
+    """Transaction: the signer offers to hold shares that are wrapped for `seal_key`. `signature` is over the digest of
+    that key, so that no node can substitute its own key. The transaction expires like a transfer."""
 
     size_max = 16 * KIB
     network: Hash
@@ -33,7 +33,7 @@ class HoldShares(Value, frozen=True, tag="hold_shares"):
 
 
 class HeldShare(Part, frozen=True):
-    """One share, wrapped for its holder. `check` is the digest of the share, by which a wrong one is noticed."""
+    """One share, wrapped for its holder. `check` is the digest of the share, to detect a wrong share."""
 
     holder: Node
     check: Hash
@@ -41,8 +41,8 @@ class HeldShare(Part, frozen=True):
 
 
 class RecoveryPlan(Value, frozen=True, tag="recovery_plan"):
-    """Any `needed` of the `shares` give one secret. From it follow the recovery key, whose bundle has the digest `key`,
-    and the key that opens the owner's `vaults`."""
+    """Any `needed` of the `shares` reconstruct one secret. Two keys are derived from it: the recovery key, whose bundle
+    has the digest `key`, and the key that decrypts the owner's `vaults`."""
 
     size_max = 48 * KIB
     key: Hash
@@ -52,7 +52,7 @@ class RecoveryPlan(Value, frozen=True, tag="recovery_plan"):
 
 
 class NameRecovery(Value, frozen=True, tag="name_recovery"):
-    """The signer names its first recovery key. Each later one is named by the one before it."""
+    """Transaction: the signer sets its first recovery key. Only the current recovery key can set the next one."""
 
     size_max = 64 * KIB
     network: Hash
@@ -69,8 +69,8 @@ class KeyReplacement(Value, frozen=True, tag="key_replacement"):
 
 
 class ReplaceKeys(Value, frozen=True, tag="replace_keys"):
-    """Ends the present keys of an account. The recovery key and the new keys have each signed the digest of
-    `replacement`. So any account may send it."""
+    """Transaction: replaces the keys of an account. Both the recovery key and the new keys sign the digest of
+    `replacement`, so any account may send it."""
 
     size_max = 96 * KIB
     network: Hash
@@ -81,8 +81,8 @@ class ReplaceKeys(Value, frozen=True, tag="replace_keys"):
 
 
 class KeysReplaced(Value, frozen=True, tag="keys_replaced"):
-    """Ledger event: after this block `account` signs with `bundle`, and no longer with `former`. `number` counts it
-    among the changes of members, so every node hears of it."""
+    """Ledger event: after this block, `account` signs with `bundle`, and no longer with `former`. The event has a
+    `number` among the membership changes, so that every node receives it."""
 
     network: Hash
     number: Count
@@ -94,7 +94,7 @@ class KeysReplaced(Value, frozen=True, tag="keys_replaced"):
 
 
 class KeyRecord(Part, frozen=True):
-    """What the ledger keeps beside the keys of an account. `replaced` counts its replacements."""
+    """The recovery data that the ledger stores for an account. `replaced` counts its key replacements."""
 
     plan: RecoveryPlan | None
     holding: HoldShares | None
@@ -113,7 +113,7 @@ class AskKeys(Value, frozen=True, tag="ask_keys"):
 
 
 class KeyNews(Value, frozen=True, tag="key_news"):
-    """The ledger's answer. `bundle` is missing if there is no such account."""
+    """The response to `AskKeys`. `bundle` is None if there is no such account."""
 
     network: Hash
     nonce: Bytes32
@@ -122,14 +122,14 @@ class KeyNews(Value, frozen=True, tag="key_news"):
 
 
 class AskChange(Value, frozen=True, tag="ask_change"):
-    """A node asks the ledger to prove the change of members with this number. The answer is a `Proven`."""
+    """A request to the ledger for the proof of the membership change with this number. The response is a `Proven`."""
 
     network: Hash
     number: Count
 
 
 class KeysProof(Value, frozen=True, tag="keys_proof"):
-    """A `KeysReplaced` event, with all that a reader needs who has the genesis."""
+    """A `KeysReplaced` event, with everything needed to verify it against the genesis."""
 
     size_max = 16 * MIB
     replaced: Proven
@@ -138,7 +138,7 @@ class KeysProof(Value, frozen=True, tag="keys_proof"):
 
 
 class AccountKeys(Value, frozen=True, tag="account_keys"):
-    """The present keys of an account. The first keys need no `proof`, because the id is their digest."""
+    """The current keys of an account. Its first keys need no `proof`, because its id is their digest."""
 
     size_max = 17 * MIB
     bundle: KeyBundle
@@ -147,8 +147,8 @@ class AccountKeys(Value, frozen=True, tag="account_keys"):
 
 
 class RecoveryRequest(Value, frozen=True, tag="recovery_request"):
-    """A new device asks the holders of `account` to wrap their shares for `seal_key`. Anybody can write one. So a
-    holder compares its code with the one that the owner says."""
+    """A new device's request to the share holders of `account` to wrap their shares for `seal_key`. Anyone can write
+    such a request, so a holder must confirm the request's code with the owner."""
 
     size_max = 8 * KIB
     network: Hash
@@ -157,7 +157,7 @@ class RecoveryRequest(Value, frozen=True, tag="recovery_request"):
 
 
 class GivenShare(Value, frozen=True, tag="given_share"):
-    """A holder's answer to a `RecoveryRequest`."""
+    """A holder's response to a `RecoveryRequest`."""
 
     size_max = 8 * KIB
     account: Node
