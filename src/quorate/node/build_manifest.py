@@ -31,6 +31,6 @@ def own_build() -> bytes:
     path = Path(sys.prefix, LIST_NAME)
     try:
         return bytes.fromhex(file_list_at(path).digest) if path.exists() else b""
-    except (UnreadableFile, BadText) as fault:
-        log.error("the offer does not identify this node's build: %s", fault)
+    except (UnreadableFile, BadText) as error:
+        log.error("the offer does not identify this node's build: %s", error)
         return b""

@@ -24,7 +24,7 @@ LIVE_MAX = 4_096
 """The most channels to track, since anyone can open one to a provider. Jobs on further channels need an escrow."""
 
 
-def _needs(state: ChannelState) -> Needs:
+def _evidence_needed(state: ChannelState) -> Needs:
     checkpoints = state.proof.checkpoints if state.proof else ()
     return Needs(statements=(*checkpoints, *filter(None, (state.voucher,))))
 
@@ -38,7 +38,7 @@ class ChannelSide(Asker):
         self.side = side
         self.jobs: dict[bytes, dict[bytes, int]] = {}
         self.machines = Machines(node, self._kind(self.jobs), self._carry_out, self.became)
-        node.read(ChannelNews, self._on_news)
+        node.read(ChannelNews, self._on_channel_response)
 
     def _kind(self, busy: Container[bytes]) -> MachineKind[ChannelState, ChannelEvent, ChannelEffect]:
         return MachineKind(
@@ -50,7 +50,7 @@ class ChannelSide(Asker):
             is_over=lambda state: state.stage == "ended",
             tick=lambda: channel.ChannelTick(busy),
             restarted=channel.Resumed(is_restart=True),
-            retention_rule=RetentionRule(days=ENDED_DAYS, needs=_needs, has_blobs=False),
+            retention_rule=RetentionRule(days=ENDED_DAYS, needs=_evidence_needed, has_blobs=False),
             abandoned=channel.Restored(),
         )
 
@@ -109,13 +109,13 @@ class ChannelSide(Asker):
     def ask_for(self, key: Digest, turn: Turn) -> None:
         """Request from the ledger a channel that this node does not know."""
         if not self.machines.knows(key):
-            ask = AskChannel(self.node.network, key, height=0, proof=True, asked_ms=self.node.now())
-            turn.send(self.node.ports.chain.address, ask, after_save=False)
+            request = AskChannel(self.node.network, key, height=0, proof=True, asked_ms=self.node.now())
+            turn.send(self.node.ports.chain.address, request, after_save=False)
 
-    def _on_news(self, message: Message, turn: Turn) -> None:
+    def _on_channel_response(self, message: Message, turn: Turn) -> None:
         if self.node.ports.chain.speaks(message.sender):
-            news = decode(message.body, ChannelNews)
-            self.machines.step(news.channel, news, turn)
+            response = decode(message.body, ChannelNews)
+            self.machines.step(response.channel, response, turn)
 
     def on_peer_connected(self, peer: NodeId, turn: Turn) -> None:
         if peer == self.node.ports.chain.address:

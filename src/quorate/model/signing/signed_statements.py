@@ -92,7 +92,7 @@ class Proven(Value, frozen=True, tag="proven"):
 
 def quoted(value: Value | Part) -> Iterator[Signed]:
     """Yield every `Signed` inside `value`, at any depth, so that their stamps can be sent along."""
-    for name in _quoting(type(value)):
+    for name in _fields_with_signed(type(value)):
         yield from _quoted_in(getattr(value, name))
 
 
@@ -107,12 +107,12 @@ def _quoted_in(item: object) -> Iterator[Signed]:
 
 
 @cache
-def _quoting(kind: type[Value | Part]) -> tuple[str, ...]:
+def _fields_with_signed(kind: type[Value | Part]) -> tuple[str, ...]:
     """Return the fields of a type that can contain a `Signed`. Most types have none, and need no search."""
-    return tuple(name for name, hint in get_type_hints(kind).items() if _can_hold(hint))
+    return tuple(name for name, hint in get_type_hints(kind).items() if _can_hold_signed(hint))
 
 
-def _can_hold(hint: object) -> bool:
+def _can_hold_signed(hint: object) -> bool:
     if isinstance(hint, type) and issubclass(hint, (Value, Part)):
-        return hint is Signed or bool(_quoting(hint))
-    return any(_can_hold(part) for part in get_args(hint))
+        return hint is Signed or bool(_fields_with_signed(hint))
+    return any(_can_hold_signed(part) for part in get_args(hint))
