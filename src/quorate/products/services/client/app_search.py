@@ -127,10 +127,7 @@ def _ambiguity_error(files: list[Path], suffix: str = "") -> InvalidField:
 
 
 def _with_routes(app: AppPlace) -> AppPlace:
-    """Return the script that imports and runs the app, if a module such as config/app.py only creates the object.
-
-    In such a project, the script defines the routes.
-    """
+    """Return the script that defines the routes, if a module such as config/app.py only creates the app object."""
     if not app.top or ".run(" in _text(app.file):
         return app
     module, name = re.escape(app._replace(base=app.top).module), re.escape(app.expression)
@@ -193,10 +190,7 @@ def _in_file(file: Path, expression: str, base: Path | None = None) -> AppPlace:
 
 
 def _is_stale(settings: str, base: Path) -> bool:
-    """Return whether the settings module is missing or empty.
-
-    People who split or rename their settings often update only manage.py, since `runserver` needs no more.
-    """
+    """Return whether the settings module is missing or empty, as when a rename has updated only manage.py."""
     file = module_file(base, settings) if settings else None
     return bool(settings) and not (file and re.search(r"(?m)^\s*[^#\s]", _text(file)))
 
@@ -219,8 +213,7 @@ def settings_in(file: Path) -> str | None:
 
 
 def _find_base(file: Path, text: str) -> Path:
-    """Return the import root. Stray __init__.py files are common, so the file's imports decide if it is in a
-    package."""
+    """Return the import root. The file's imports decide if it is in a package, as stray __init__.py are common."""
     for folder in file.parents[: DEPTH_MAX + 1]:
         name = re.escape(folder.name)
         is_named = re.search(rf"""(?m)^\s*(from|import) {name}\b|SETTINGS_MODULE\W+{name}\.""", text)

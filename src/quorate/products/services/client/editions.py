@@ -83,10 +83,7 @@ class ServicePast(NamedTuple):
 
 
 async def past_of(head: ServiceHead, described: Callable[[Digest], Awaitable[Release | None]]) -> ServicePast:
-    """Return the service's past edition. Raises NotServing.
-
-    The previous version is checked too, because a static site may temporarily replace the app.
-    """
+    """Return the past edition, even if a static site has replaced the app for one version. Raises NotServing."""
     for digest in filter(None, (head.release, head.former)):
         if (release := await described(digest)) is None:
             raise NotServing(

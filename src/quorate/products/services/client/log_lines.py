@@ -40,8 +40,7 @@ def lines_of_reads(notes: Iterable[ReadNote]) -> list[MessageLine]:
 
 
 def lines_of(entry: SlotEntry) -> Iterator[MessageLine]:
-    """Yield a line for each message. For an owner's command, which Quorate handles itself, the log includes the
-    reply."""
+    """Yield a line for each message. The log of an owner's command ends with Quorate's own reply to it."""
     for message, outcome in zip(entry.slot.messages, entry.outcomes, strict=True):
         request = f"{message.request.method} {message.request.target}"
         log = outcome.log.decode(errors="replace")
