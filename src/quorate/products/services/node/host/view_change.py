@@ -146,10 +146,10 @@ class ViewChange(Asker):
         self._send_vote(voting_rules.vow_of(order.state, ctx.record.service, self._without), turn)
         self._post(turn)
 
-    def _send_vote(self, vow: Vow, turn: Turn) -> None:
+    def _send_vote(self, vote: Vow, turn: Turn) -> None:
         ctx, own = self._place, self._votes.get(self._place.own)
-        if own is None or own.vow != vow:
-            own = self._votes[ctx.own] = SignedVow(vow, SeatSignature(ctx.own, ctx.key.sign(vow)))
+        if own is None or own.vow != vote:
+            own = self._votes[ctx.own] = SignedVow(vote, SeatSignature(ctx.own, ctx.key.sign(vote)))
         elif self._now() - self._sent_ms < 2 * BEAT_MS:
             return
         self._sent_ms = self._now()
