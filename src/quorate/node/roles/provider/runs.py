@@ -1,4 +1,4 @@
-"""Runs the guests of a provider: opens the input of a lease, hands the program to the jailed workers, and seals the
+"""Runs a provider's jobs (*leases*): decrypts the input, passes the program to the jailed workers, and encrypts the
 outcome (protocol messages 6 and 7)."""
 
 from __future__ import annotations
@@ -62,16 +62,15 @@ REPEATING_NOTICE_S = 1.0
 DECRYPT_AT_ONCE_BYTES = MIB
 RECENT_BYTES_MAX = 192 * MIB
 RECENT_S = 30
-"""Decrypting a large model takes longer than running it, so it stays in memory until such jobs have paused so long."""
+"""Decrypting a large model takes longer than running it, so it stays cached until no such job has run for this long."""
 
 POLL_S_MIN = 0.1
 POLL_SHARE = 1 / 32
-"""Polls become rarer as the run goes on. At most this share of a long run goes unseen."""
+"""The poll interval grows with the run's age, so at most this share of a long run goes unmeasured."""
 
 
 class Ended(NamedTuple):
-    """How a run ended: the event for its lease, and the blobs to save with it. Without an event, the run was
-    cancelled."""
+    """How a run ended: the event for its lease, or None if it was cancelled, and the blobs to save with the event."""
 
     event: lease.LeaseEvent | None
     blobs: tuple[bytes, ...] = ()
@@ -83,17 +82,17 @@ class ProgramInUse:
     def __init__(self) -> None:
         self.reading = asyncio.Lock()
         self.modules: tuple[Module, ...] | None = None
-        """As they were sent, which for a sealed program is ciphertext."""
+        """The modules as they were received, which for a sealed program is ciphertext."""
         self._keys: tuple[bytes, ...] = ()
         self._decrypted: tuple[Module, ...] = ()
 
     async def open(self, job: Job, secret: InputSecret | None) -> tuple[Module, ...]:
-        """Returns the plain modules. Raises BadSeal or BadCommitment."""
+        """Return the decrypted modules. Raise BadSeal or BadCommitment."""
         assert self.modules is not None
         if not (keys := open_module_keys(job, secret)):
             return self.modules
         async with self.reading:
-            # Anybody can name another's ciphertext. Only a job with the same keys may use what was decrypted.
+            # Any job can name another's ciphertext, so only a job with the same keys may reuse the plaintext.
             if not compare_digest(b"".join(keys), b"".join(self._keys)):
                 blobs = [module.code for module in self.modules]
                 decrypt = partial(decrypt_modules, job.core.program, keys, blobs)
@@ -136,12 +135,12 @@ class Runs:
         self._forget_recent: asyncio.TimerHandle | None = None
         self._start_notices: dict[bytes, asyncio.TimerHandle] = {}
         self._meters: dict[bytes, UseMeter] = {}
-        """Of leases at work whose guests did not end at once, and are paid by use."""
+        """The meters of active jobs that are paid by use and did not finish immediately."""
 
     async def run(self, key: bytes, state: LeaseState, is_wanted: Callable[[], bool]) -> Ended:
-        """Runs the guest of a lease. The blobs are its result, its log, and what the run leaves behind."""
+        """Run a lease's guest. The returned blobs are its result, its log, and any new state that the run produced."""
         if method_of(state.job.core.proof).is_proved:
-            # The job's clock runs during its proof, which therefore must not queue behind later jobs.
+            # The job's time limit also covers its proof, which therefore must not queue behind later jobs.
             self._cores.keep_after_hold(key)
         try:
             async with self.sealer.open_folder(key, state.job.core, is_wanted) as folder, AsyncExitStack() as held:
@@ -150,7 +149,7 @@ class Runs:
             return Ended(lease.Unopenable(str(fault)))
 
     def is_fetching(self, key: bytes) -> bool:
-        """Whether the lease waits for data sets or wheels."""
+        """Return whether the lease is waiting for data sets or wheels."""
         return key in self._awaiting_data or bool(self.wheels and self.wheels.is_fetching(key))
 
     async def _run(self, key: bytes, state: LeaseState, folder: ResultFolder, held: AsyncExitStack) -> Ended:
@@ -196,7 +195,7 @@ class Runs:
                 lease.Unopenable("array_mismatch" if isinstance(fault, MalformedBytes) else "input_unopenable")
             )
         if not is_wanted():
-            return Ended(None)  # it was cancelled while its blobs were read, when there was no guest to stop yet
+            return Ended(None)  # cancelled while its blobs were read, before there was a guest to stop
         # Do not send Started for a run that ends at once, or that still waits for a slot.
         loop, step_s = asyncio.get_running_loop(), tier_of(job.core).step_ms / 1000
         began_s = loop.time()
@@ -258,13 +257,13 @@ class Runs:
         return Ended(lease.Ran(body, self._node.ports.entropy.draw(32), final), (done.result, done.log))
 
     def glimpse(self, key: bytes) -> Glimpse | None:
-        """Of a guest in the enclave, the provider sees only that it runs."""
+        """Sample a running guest. For a guest in the enclave, the provider sees only that it is running."""
         if meter := self._meters.get(key):
             return meter.look()
         return Glimpse() if self.enclave and key in self.enclave.running else self.arrays.glimpse(key)
 
     async def cancel(self, key: bytes) -> RunUse | None:
-        """Returns what the guest has used, if it was measured."""
+        """Stop a guest, and return its resource use if that was measured."""
         if meter := self._meters.get(key):
             meter.stop()
         self.holds.cancel(key)
@@ -280,7 +279,7 @@ class Runs:
     async def _with_data(
         self, state: LeaseState, guest: Guest, is_wanted: Callable[[], bool], held: AsyncExitStack
     ) -> Guest:
-        """Fetches the guest's data sets. This comes so late because only the opened input has their addresses."""
+        """Fetch the guest's data sets. This cannot happen earlier, as only the decrypted input has their addresses."""
         key = state.agreement_id
         cap = bandwidth_of(state.job.core.resources.bandwidth_bytes_per_s)
         sets = tuple(wanted_set(data, state.node, is_wanted, cap) for data in guest.workspace.data)
@@ -296,8 +295,7 @@ class Runs:
         return guest._replace(blocks=self._data.source_for(sets, state.job.core.program))
 
     def _notify_started(self, state: LeaseState, waited_until_s: float) -> None:
-        """Tells the requester's side that the guest runs. This starts the run clock, so it is sent only when the guest
-        has a slot."""
+        """Notify the requester that the guest is running, which starts its time limit, or else that it is queued."""
         key, loop = state.agreement_id, asyncio.get_running_loop()
         if self.arrays.is_running(key) or (self.enclave and key in self.enclave.running):
             self._notify(key, lease.Running())
@@ -311,14 +309,14 @@ class Runs:
             self._start_notices[key] = loop.call_later(QUEUED_LOOK_S, self._notify_started, state, loop.time())
 
     def _notify_repeating(self, key: bytes) -> None:
-        """Asks the requester's side for time, again and again because a message may get lost. The engine has ended
-        any other run at its time limit, so this one has crashed and is being repeated."""
+        """Ask the requester's node for more time, repeatedly because a message may be lost. A run that outlasts its
+        time limit must have crashed and been restarted, because the engine stops all others at the limit."""
         self._notify(key, lease.Repeating())
         loop = asyncio.get_running_loop()
         self._start_notices[key] = loop.call_later(REPEATING_NOTICE_S, self._notify_repeating, key)
 
     async def _further(self, state: LeaseState, kind: ProgramKind) -> dict[str, bytes] | None:
-        """The further blobs that this kind of program needs, None if one is missing."""
+        """Return the additional blobs that this kind of program needs, or None if one is missing."""
         found = {}
         for name, digest in kind.blobs(state.job.core).items():
             data = await self._held.get_or_fetch(digest, state.node)
@@ -335,8 +333,7 @@ class Runs:
             self._forget_recent = asyncio.get_running_loop().call_later(RECENT_S, self._recent.clear)
 
     async def _modules(self, state: LeaseState) -> tuple[Module, ...] | None:
-        """The program's modules, None if one is missing. Raises TooLarge before it holds more than a worker's guard
-        allows."""
+        """Load the program's modules, or return None if one is missing. Raise TooLarge above a worker's size limit."""
         program = state.job.core.program
         found = list[Module]()
         left = sealed_bytes(GUARD.module_bytes) if state.job.core.sealed_modules else GUARD.module_bytes
@@ -354,7 +351,7 @@ class Runs:
 
 
 def named(fault: Exception) -> str:
-    """A refusal as a text for the requester's side."""
+    """Convert an error into a short refusal text for the requester."""
     if isinstance(fault, QuotaReached):
         return fault.message
     if isinstance(fault, MalformedModule):  # its text may quote a sealed module
@@ -363,10 +360,8 @@ def named(fault: Exception) -> str:
 
 
 class UseMeter:
-    """Measures a guest while it runs, because one that is killed cannot say what it has used (docs/adr/jobs.md).
-
-    `glimpse` looks at a guest that had not begun before `began_s`.
-    """
+    """Measures a guest while it runs, because a killed guest cannot report its use (docs/adr/jobs.md). `glimpse`
+    samples the guest, which started no earlier than `began_s`."""
 
     def __init__(self, core: JobCore, glimpse: Callable[[], Glimpse | None], began_s: float) -> None:
         self._core, self._glimpse, self._began_s = core, glimpse, began_s
@@ -376,7 +371,7 @@ class UseMeter:
         self._poll()
 
     def look(self) -> Glimpse | None:
-        """The live log is read through this, so nothing is shown that is not counted."""
+        """Sample the guest and update the counters. The live log is read through this, so all shown work is billed."""
         seen = self._glimpse()
         if self._next is not None:
             self._run_ms = int(1000 * (self._loop.time() - self._began_s))
@@ -395,7 +390,7 @@ class UseMeter:
             self._next = None
 
     def measured(self, failed: Execution) -> Execution:
-        """The failure with what was seen of its run, unless the engine has counted its fuel."""
+        """Return the failed execution with the measured use, unless the engine has counted its fuel itself."""
         if failed.status is RunStatus.NATIVE_STACK_OVERFLOW and 0 < failed.fuel_used < self._core.limits.fuel:
             return replace(failed, cpu_ms=max(1, failed.cpu_ms))
         return replace(
@@ -406,7 +401,7 @@ class UseMeter:
         )
 
     def use(self, body: ClaimBody | None = None) -> RunUse:
-        """The use in the claim `body`. Without one, what was seen, rounded as a claim would round it."""
+        """Return the use that the claim `body` states, or else the measured use, rounded as in a claim."""
         if body is None:
             stopped, no_tag = self.measured(Execution(status=RunStatus.CANCELLED)), Digest(bytes(32))
             body = claim(stopped, (no_tag, no_tag), (b"", b""), has_fine_time=self._core.program.has_fine_time)

@@ -1,5 +1,5 @@
-"""Prepares runtimes again that the operator added for another build of the engine. Machine code fits only one build, so
-a provider would otherwise lose them with an upgrade. A process of its own does what `quorate runtime add` does."""
+"""Recompiles runtimes after an upgrade, because machine code works with only one build of the engine. A child process
+does the work of `quorate runtime add`."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ COMMAND = (*PYTHON, "-m", "quorate.node.roles.provider.runtime_recompiler")
 
 
 async def prepare_again(store: RuntimeStore, guest_memory_bytes: int) -> None:
-    """Tries once for each runtime that a guest with this memory could use. A failure is logged, and from then
-    on `store.diagnose` reports it."""
+    """Try once to recompile each outdated runtime that fits this memory. Log failures, as `store.diagnose` shows
+    them."""
     for known in published():
         if known.runtime.memory_bytes_min > guest_memory_bytes or not store.is_for_another_build(known):
             store.recompilation_ended.add(known.name)
             continue
         log.warning("runtime %s is being recompiled for this build of the engine: %s", known.name, known.compile_time)
-        # If the node stops meanwhile, the next try goes on from the last whole step.
+        # If the node stops meanwhile, the next attempt resumes after the last completed step.
         fault = await fetch_fault((*COMMAND, str(store.folder), known.name))
         store.recompilation_ended.add(known.name)
         if fault:

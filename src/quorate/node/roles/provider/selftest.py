@@ -1,11 +1,10 @@
-"""The self-test of a provider. A provider offers only what it has just shown: at each start, a known program runs in
-the jail for each capability, for each tier, and for the memory of a guest. The engine is named by how it ends the
-vectors. Runtimes are tested when they are installed, and the party of a shares job when its first worker starts
+"""The self-test of a provider, which offers only the capabilities that pass it. At each start, a known program runs in
+the jail for each capability, for each tier, and for a guest's memory. The engine's version is identified by its results
+on test vectors. Runtimes are tested when they are installed, and the secret-shares worker when it first starts
 (docs/adr/secret-shares.md).
 
-An offer has a capability only if its self-test passed (honesty rule 6). No ordinary job uses a simulated part, so
-`simulated` stays empty; the simulated enclave has its own self-test. The self-test does not look for GPUs, so
-none is offered.
+No ordinary job uses a simulated part, so the offer's `simulated` stays empty; the simulated enclave has its own
+self-test. This self-test does not look for GPUs, so it offers none.
 """
 
 from __future__ import annotations
@@ -38,9 +37,9 @@ from quorate.privacy.tiers import tier_prices
 log = logging.getLogger("quorate.node")
 
 OFFER_VALID_MS = 2 * HOUR_MS
-"""An offer is posted anew after half of this. So it is price, sign of life and proof of uptime in one."""
+"""An offer is renewed after half of this time, so it also serves as a heartbeat and as evidence of uptime."""
 FUEL_OFFERED = 10**15
-"""Enough for about a day. The time limit of a job ends a long run, not the provider's fuel limit."""
+"""Enough for about a day, so that a long run is ended by the job's time limit and not by the provider's fuel limit."""
 
 
 # (module (memory (export "memory") 1)
@@ -59,14 +58,13 @@ FILLS = bytes.fromhex(
     "004000417f470d000b034020004180206c41013a00002000410141808004200041ffff03491b6a210020003f0041106c490d000b"
     "41a0b2b20921010340200141016b22010d000b3f000b"
 )
-"""This program doubles its memory until it gets no more. It writes to each page of the first 256 MiB, and to the last
-page of each further 256 MiB: gigabytes would take seconds at each start. It computes for a while, and returns the
-size."""
+"""A program that doubles its memory until that fails, computes for a while, and returns the size. It writes to every
+page of the first 256 MiB, but only to the last page of each further 256 MiB, as gigabytes would take seconds."""
 
 
 class Passed(NamedTuple):
-    """The results: the capabilities and tiers that passed, the memory that a guest got, the name of the engine's
-    behaviour, the `layers` of the jail, and a guest's speed with a whole core."""
+    """The self-test's results: the capabilities and tiers that passed, the memory that a guest got, the engine's
+    version, the isolation `layers` of the jail, and a guest's speed on a whole core."""
 
     capabilities: tuple[str, ...]
     memory_bytes: int
@@ -76,8 +74,8 @@ class Passed(NamedTuple):
 
 
 async def self_test(config: NodeConfig, engine: Engine) -> Passed:
-    """Runs every known program. `engine` is started."""
-    engine_version = await _engine_name(engine)  # first, because only a worker's first machine code is kept
+    """Run every test program. `engine` must already be started."""
+    engine_version = await _engine_name(engine)  # first, because a worker caches only its first machine code
     capabilities, layers = await _capabilities(engine)
     tiers, memory_bytes, fuel_per_s = await _strength(config, engine)
     return Passed((*capabilities, *tiers), memory_bytes, engine_version, layers, fuel_per_s)
@@ -88,14 +86,14 @@ def _known() -> list[KnownProgram]:
 
 
 def tested_words() -> tuple[str, ...]:
-    """All capabilities that have a self-test."""
+    """Return all capabilities that have a self-test."""
     return (*(known.word for known in _known()), RUNS_SECOND_ENGINE, *(f"tier:{tier}" for tier in TIER_LIMITS))
 
 
 async def measured_offer(
     config: NodeConfig, network: Digest, node: NodeId, engine: Engine, seal_public: bytes, now_ms: int
 ) -> Offer:
-    """Runs the self-tests and makes an Offer from their results. Start `engine` first."""
+    """Run the self-tests and build an Offer from their results. `engine` must already be started."""
     machine, shown = offered_machine(config), await self_test(config, engine)
     return Offer(
         network=network,
@@ -132,7 +130,7 @@ async def measured_offer(
 
 
 def _held(config: NodeConfig, amount: int) -> int:
-    """What the profile leaves of an amount of work. The self-test itself runs at full speed, to keep a start short."""
+    """Scale `amount` by the device profile's CPU share. The self-test itself runs at full speed, for a fast start."""
     profile = profile_named(config.device_profile)
     return amount * profile.cpu_per_mille // WHOLE_CORE if profile else amount
 
@@ -165,9 +163,9 @@ async def _capabilities(engine: Engine) -> tuple[list[str], tuple[str, ...]]:
 
 
 async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int, int]:
-    """The tiers that passed, the memory that a guest got, and its speed. The light tier is tested at its limits.
-    The full tier is tested with all of its memory, but only with the fuel of the light tier. Its speed shows whether
-    the whole fuel would fit into the time limit; running all of it would take seconds at each start."""
+    """Return the tiers that passed, the memory that a guest got, and its speed. The light tier is tested at its limits.
+    The full tier is tested with all of its memory but only the light tier's fuel, because more would take seconds. The
+    measured speed shows whether the whole fuel would fit into the time limit."""
     whole = min(memory_for_a_guest(1, config.providers_here), round_memory(config.guest_memory_bytes_max))
     memory = tested = power_of_two_in(min(whole, LIMITS_MAX.memory_bytes))
     light = await _filled(engine, min(memory, TIER_LIMITS["light"][0]))
@@ -182,12 +180,12 @@ async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int,
         else:
             log.info("tier %s is not offered: a program may use only %d MiB here", tier, memory >> 20)
     tiers = [f"tier:{tier}" for tier in tiers_of(config.device_class) if tier in fits]
-    # The test program doubles its memory, and WebAssembly ends at 4 GiB. So the test can only lower the offer.
+    # The test covers only a power of two up to 4 GiB. If that passed, offer all the memory.
     return tiers, whole if memory == tested else memory, 1000 * light.fuel_used // max(1, light.cpu_ms)
 
 
 async def _filled(engine: Engine, memory_bytes: int) -> Execution | None:
-    """Runs a program that takes all of `memory_bytes` and uses the light tier's fuel. None if it failed."""
+    """Run a program that fills `memory_bytes` and uses the light tier's fuel. Return None if it failed."""
     fuel = TIER_LIMITS["light"][1]
     execution = await engine.run(
         Task(
@@ -210,7 +208,7 @@ def same_but_dates(one: Offer, other: Offer) -> bool:
 
 
 def still_true(last: Offer, measured: Offer) -> Offer:
-    """The offer of the last start, if it has the same content and at least half of its time left. The number of valid
-    offers on the ledger is limited, so a restart should not use up another one."""
+    """Return the previous offer if it has the same content and over half of its time left, or else `measured`. The
+    ledger limits the number of valid offers, so a restart should not use up another one."""
     left_ms = last.expires_ms - measured.issued_ms
     return last if same_but_dates(last, measured) and 2 * left_ms > last.expires_ms - last.issued_ms else measured

@@ -1,8 +1,8 @@
-"""Asks the ledger whether the agreements of old leases are still open.
+"""Asks the ledger whether the agreements of a provider's idle jobs (*leases*) are still open.
 
-The ledger tells a settlement once, and only to the members that it names. A member that misses it, or whose commitment
-was lost, would wait as long as the clocks of the job allow, which can be days. The question is an `Expire`: the ledger
-refuses it for an open agreement without a trace, and answers it for a settled one with the settlement.
+The ledger sends a settlement once, and only to the providers named in it. A provider that misses it, or whose
+commitment was lost, would wait for the job's timeouts, which can take days. The query is an `Expire` transaction: the
+ledger refuses it without any effect if the agreement is open, and otherwise responds with the settlement.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 QUIET_MS = 60_000
-"""A lease is asked about when it has not moved for so long, and then again after each such time."""
+"""A lease is queried when its stage has not changed for this long, and then again at this interval."""
 ASKED_MAX = 64
-"""So many are asked about at once. They take turns."""
+"""The most leases that are queried at once. The others follow in round-robin order."""
 
 
 class StaleLeases:
@@ -33,13 +33,13 @@ class StaleLeases:
             self._alarm.set(Millis(self._node.now() + QUIET_MS))
 
     def ask_soon(self) -> None:
-        """For a member that was away."""
+        """Query the ledger in the next turn. Call this after a reconnection."""
         if self._live:
             self._alarm.set(self._node.now())
 
     def _ask(self, _: bytes, turn: Turn) -> None:
         now = self._node.now()
-        # A lease that has turned to the ledger repeats its own transactions, and the ledger knows no job of a channel.
+        # Skip leases that already retry their own ledger transactions, and channel jobs, which the ledger never sees.
         quiet = [
             key
             for key, state in self._live.items()

@@ -1,7 +1,7 @@
-"""Gets the wheels and conda packages of a lease ready before its run's clock starts.
+"""Prepares the wheels and conda packages of a provider's job before its time limit starts.
 
-A local wheel of the requester comes with the job, as a dependency. Any other one comes from the provider's own index,
-or else from peers, or last from the requester's node, for which that may be a download.
+A local wheel of the requester comes with the job, as a dependency. Any other package comes from the provider's own
+index, or else from peers, or as a last resort from the requester's node, which may have to download it first.
 """
 
 from __future__ import annotations
@@ -38,19 +38,18 @@ PEERS_ASKED_MAX = 32
 ANSWER_MS = Millis(10_000)
 REFUSAL_CHARACTERS_MAX = 128
 UNPAID_MAX, UNPAID_S_MAX = 2, 600
-"""For how many locks at once, and for how long, the work goes on after a lease has ended."""
+"""Preparation continues after a job has ended for at most this many lock files at once, and for this long."""
 
 
 class WheelsUnavailable(Exception):
-    """This member cannot fetch or prepare a package. The text is its refusal."""
+    """This provider cannot fetch or prepare a package. The message is sent as its refusal."""
 
 
 async def borrow_package(
     node: Node, sha256: bytes, size_bytes: int, target: Path, but: NodeId | None = None, first: Sequence[NodeId] = ()
 ) -> bool:
-    """Write a package to `target` that a peer other than `but` lends. Return whether one has sent it.
-
-    Only some peers are asked, and those in `first` are among them."""
+    """Download a package to `target` from a peer other than `but`, and return whether that succeeded. At most
+    `PEERS_ASKED_MAX` peers are tried, starting with those in `first`."""
     await node.contacts.look_for_lenders(first)
     others = (peer for peer in node.peers() if peer not in (but, node.node_id))
     peers = sorted(others, key=lambda peer: (peer not in first, peer))[:PEERS_ASKED_MAX]
@@ -71,7 +70,8 @@ class MemberWheels:
     async def fetch(
         self, key: bytes, source: NodeId, modules: Sequence[Module], is_wanted: Callable[[], bool]
     ) -> AsyncExitStack:
-        """The wheels stay until the stack is closed. Returns early once the lease is not wanted."""
+        """Prepare a job's packages, which are kept until the returned stack is closed. Return early if it is
+        stopped."""
         task = asyncio.ensure_future(self._ready(key, source, modules))
         await wait_while(is_wanted, task)
         if task.done():
@@ -80,7 +80,7 @@ class MemberWheels:
         return AsyncExitStack()
 
     async def _finish_unpaid(self, lock: Digest, task: asyncio.Future[AsyncExitStack]) -> None:
-        """A member is stopped once the others agree. If that ended its preparing, it would be late for ever."""
+        """Finish preparing for a stopped job. Otherwise a slow provider would be stopped early in every such job."""
         has_place = lock not in self._unpaid and len(self._unpaid) < UNPAID_MAX
         self._unpaid.append(lock)
         try:
@@ -91,13 +91,14 @@ class MemberWheels:
             self._unpaid.remove(lock)
 
     async def _ready(self, key: bytes, source: NodeId, modules: Sequence[Module]) -> AsyncExitStack:
-        """Jobs with one lock take turns, so each wheel comes once."""
+        """Fetch and prepare the packages. Jobs with the same lock file are serialized, so each wheel is fetched
+        once."""
         store = self._native.store
         lock = NO_PACKAGES
         held = AsyncExitStack()
         try:
             self._waiting[key] = lock = lock_of(modules[0].code)
-            if lock.has_bioconda and not locate_channel(BIOCONDA):  # the cache or a peer could supply the files
+            if lock.has_bioconda and not locate_channel(BIOCONDA):  # check first, as the cache or a peer has them too
                 raise PolicyRefused(BIOCONDA_IS_OFF)
             async with self._turns.setdefault((modules[0].digest, source), asyncio.Lock()):
                 for sent in filter(is_wheel, (module.code for module in modules[1:])):
@@ -139,7 +140,7 @@ class MemberWheels:
             return await download(self._node.fetcher, sha256, size_bytes, file, sources=(source,), others=())
 
     async def _comes_to(self, source: NodeId, sha256: Digest, size_bytes: int) -> bool:
-        """Whether the requester's node has the wheel. Waits while it downloads it, or starts again."""
+        """Return whether the requester's node has the wheel. Wait while that node downloads it or restarts."""
         now = asyncio.get_running_loop().time
         until = now() + patience_s(size_bytes)
         while now() < until:
@@ -151,13 +152,14 @@ class MemberWheels:
         return False
 
     async def _lend(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
-        """Only what came from the own index, and only while any job could name that wheel and print it."""
+        """Serve a range of a package to a peer, but only one from the provider's index that any job could read
+        anyway."""
         is_lent = self._native.capabilities and self._files.is_public(sha256)
         return await file_range(self._files, sha256, offset, size) if is_lent else None
 
 
 def _refusal(fault: QuorateError, lock: EnvironmentLock, folder: Path) -> str:
-    """The cause without paths of this machine, and as many of the ways to fix it as fit."""
+    """Build a refusal text: the cause without local paths, and as many of the suggested fixes as fit."""
     text = f"{'packages' if lock.conda else 'wheels'}: {fault.message}".replace(str(folder), "its cache")
     for package in (*lock.packages, ZSTD_WHEEL):
         text = text.replace(package.file_name, f"{package.package} {package.version}")

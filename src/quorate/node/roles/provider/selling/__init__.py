@@ -1,4 +1,1 @@
-"""How a provider sells: its price, its answers to asks, its channels, and the ways to buy that need more than a price.
-
-Nothing here knows the role. Begin at `ways`.
-"""
+"""How a provider sells: its prices, bids, payment channels and other modes of sale. Start with `sale_modes.py`."""

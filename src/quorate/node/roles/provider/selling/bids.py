@@ -1,4 +1,4 @@
-"""Carries out the machine in `market/asks/bidder.py`: a provider answers asks, and later knows its answers again."""
+"""Responds to a buyer's *ask* (a request for offers) with a bid, and stores the bid (`market/asks/bidder.py`)."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ from quorate.node.role import MessageHandler
 from quorate.node.state_machines import MachineKind, Machines, RetentionRule
 
 OPEN_MAX, OPEN_OF_ONE_MAX = 4096, 512
-"""How many answers may be valid at a time: in all, and for one buyer's node."""
+"""How many bids may be valid at a time: in total, and for one buyer's node."""
 OPEN_OF_FEW = 4
-"""A node with fewer open answers gets one beyond the limit, so that a few nodes cannot shut out all others."""
+"""A node with fewer open bids than this may exceed the total limit, so that a few nodes cannot shut out all others."""
 ANSWER_DAYS = 2
-"""So long after its end, the provider still takes an assignment under an answer."""
+"""For this many days after a bid expires, the provider still accepts an assignment under it."""
 ROWS = "own_answer"
 
 AnswerRule: TypeAlias = Callable[[Ask, Seller, Turn], Offer | str]
-"""Decides about an ask. It gives the standing offer with the prices for this ask, or the words of a refusal."""
+"""Prices an ask. It returns the standing offer with the prices for this ask, or the text of a refusal."""
 
 BIDDING: MachineKind[Bidding, BidEvent, Send | Show] = MachineKind(
     noun="bidding",
@@ -51,16 +51,16 @@ BIDDING: MachineKind[Bidding, BidEvent, Send | Show] = MachineKind(
 
 
 class _Kept(msgspec.Struct, frozen=True):
-    """An offer that answers an ask, and the digest of the standing offer of that time. A provider works under the
-    answer only while it works under that offer, so a restore ends both."""
+    """A stored bid, with the digest of the provider's standing offer at that time. The bid is honoured only while that
+    offer is, so restoring a backup invalidates both."""
 
     offer: Offer
     standing: Digest
 
 
 class Answers:
-    """`rules` has the ways in which this provider sells. `seller` gives None while it has no standing offer. `has_made`
-    says whether this store has made a standing offer."""
+    """A provider's bids. `rules` has a pricing rule for each mode of sale. `seller` returns None while there is no
+    standing offer, and `has_made` returns whether a standing offer is recorded in this store."""
 
     def __init__(self, node: Node, seller: Callable[[], Seller | None], has_made: Callable[[Digest], bool]) -> None:
         self._node = node
@@ -76,7 +76,7 @@ class Answers:
         return {Ask: self._asked, BidsClosed: self._closed}
 
     def given(self, offer: Digest) -> Offer | None:
-        """The answer with this digest, if this provider still works under it."""
+        """Return the bid with this digest, if this provider still honours it."""
         row = self._node.ports.store.load(ROWS, offer)
         found = unpack(row, _Kept) if row else None
         return found.offer if found and self._has_made(found.standing) else None
@@ -95,7 +95,7 @@ class Answers:
             return
         seller = self._seller()
         if seller is None:
-            return  # it may have just started, and the buyer's node asks again
+            return  # the provider may have just started; the buyer's node retries
         terms = self._terms(ask, seller, turn)
         if isinstance(terms, str):
             turn.send(ask.node, AskReply(node.network, key, None, b"", terms[:128]), after_save=False)

@@ -1,5 +1,5 @@
-"""A provider's side of its channels: checks that a channel can pay, takes vouchers, and hands out no more results to a
-payer that owes a slice (docs/adr/market.md)."""
+"""The provider's side of payment channels: it checks that a channel can pay, and accepts vouchers. It withholds results
+from a payer that owes a *slice*, the most unpaid work that a provider risks (docs/adr/market.md)."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from quorate.node.role import MessageHandler
 from quorate.node.state_machines import Machines
 
 STILL_WANTED_MS = 2 * PROBE_MS
-"""A node repeats its closing while it waits. After that it has given the job up, and would not pay for its result."""
+"""A waiting node repeats its RoundClose. After this much silence it has given up, and would not pay for the result."""
 DEBT_ROWS = "channel_debt"
 
 
 class EndedDebt(msgspec.Struct, frozen=True):
-    """What a channel still owed at its end. It counts against its payer until `until_ms`."""
+    """The amount that a channel still owed when it ended. It counts against its payer until `until_ms`."""
 
     payer: NodeId
     owed_micro: int
@@ -39,8 +39,8 @@ class EndedDebt(msgspec.Struct, frozen=True):
 
 
 class PayeeChannels(ChannelSide):
-    """`closed` reads a RoundClose. `paid` is called with each lease whose result has got its voucher. Make it
-    before the `leases`, so that it is restored before them."""
+    """A provider's channels. `closed` handles a RoundClose, and `paid` is called with each lease (job) whose voucher
+    has arrived. Create this before the `leases`, so that it is restored before them."""
 
     def __init__(
         self,
@@ -54,12 +54,12 @@ class PayeeChannels(ChannelSide):
         self._closed = closed
         self._paid = paid
         self._withheld: dict[bytes, tuple[Message, int]] = {}
-        """The closings that wait for a voucher, by agreement, with the time at which each came last."""
+        """The RoundClose messages that wait for a voucher, by agreement, with the time at which each last arrived."""
         self._debts = {key: unpack(row, EndedDebt) for key, row in node.ports.store.scan(DEBT_ROWS)}
         node.read(Voucher, self._shown)
 
     def became(self, key: bytes, state: ChannelState, turn: Turn) -> None:
-        """A debt counts for a window after the closing. Otherwise each new channel would bring a new slice."""
+        """Keep an ended channel's debt for a while. Otherwise a payer could get a free slice with each new channel."""
         if state.stage != "ended" or not state.owed_micro or key in self._debts:
             return
         now = self.node.now()
@@ -77,7 +77,7 @@ class PayeeChannels(ChannelSide):
         return [debt for debt in self._debts.values() if debt.until_ms > now and debt.payer == payer]
 
     def _is_owed_a_slice(self, own: ChannelState | None) -> bool:
-        """Whether the payer of a channel owes a slice, in all its channels together."""
+        """Return whether the payer of a channel owes a slice, across all of its channels."""
         if own is None:
             return True
         payer = own.opened.payer
@@ -90,7 +90,7 @@ class PayeeChannels(ChannelSide):
             for channel in [one for one, held in self.jobs.items() if key in held]:
                 self.release(channel, key, turn)
             return
-        if state.stage == "new" or not state.terms.channel:  # the brief of a new lease may be anything
+        if state.stage == "new" or not state.terms.channel:  # a new lease's job description is unvalidated
             return
         if state.stage == "done":
             turn.drop(self._withheld, key)
@@ -99,7 +99,7 @@ class PayeeChannels(ChannelSide):
             self.hold(state.terms.channel, key, spend_at_most(state.terms), turn)
 
     def refusal(self, state: LeaseState, turn: Turn) -> str:
-        """Why the channel of a checked assignment cannot pay for it, or an empty text."""
+        """Return why the channel of a validated assignment cannot pay for it, or "" if it can."""
         if not state.terms.channel:
             return ""
         proof, now = state.context.escrow, self.node.now()
@@ -115,7 +115,8 @@ class PayeeChannels(ChannelSide):
         return "the payer owes in another channel" if owes_elsewhere else ""
 
     def withholds(self, key: bytes, closing: Message, turn: Turn) -> bool:
-        """Whether a lease has to wait with its opening. Whoever has that can fetch the result."""
+        """Hold back a RoundClose if the payer owes a slice, and return whether so. The reply would reveal the
+        result."""
         state = self._leases().live.get(key)
         if state is None or state.stage != "committed" or not state.terms.channel or closing.sender != state.node:
             return False

@@ -1,4 +1,4 @@
-"""Lets a provider work for its friends: for nothing, or on credit at its standing prices."""
+"""Lets a provider work for its friends: for free, or on credit at its standing prices."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class _OnCredit(NamedTuple):
 
 
 class FriendSales:
-    """`standing` gives the provider's standing offer."""
+    """Checks and bills the jobs of friends. `standing` returns the provider's standing offer."""
 
     def __init__(self, node: Node, leases: Mapping[bytes, LeaseState], standing: Callable[[], Offer]) -> None:
         self.friends = node.part(Friends)
@@ -42,7 +42,7 @@ class FriendSales:
         return totals
 
     def refusal(self, node: NodeId, most_micro: int) -> str:
-        """Why `node` does not get work as a friend that is worth up to `most_micro`."""
+        """Return why `node` may not run a job worth up to `most_micro` as a friend, or "" if it may."""
         favour = favour_of(self.friends.circle, node, self._under_way())
         if favour is None:
             return "its operator has not named your node as a friend"
@@ -52,7 +52,7 @@ class FriendSales:
         return ""
 
     def take(self, state: LeaseState) -> str:
-        """Checks an assignment once more, because one offer may serve many jobs. Returns the refusal."""
+        """Check the credit for an assignment, as one offer may serve many jobs, and reserve it. Return any refusal."""
         buy, circle = state.job.core.buy, self.friends.circle
         if buy is None or buy.way != "friend":
             return ""
@@ -64,7 +64,7 @@ class FriendSales:
         return refusal
 
     def ran(self, state: LeaseState, turn: Turn) -> None:
-        """Writes the debt in the turn that saves the claim. So a restart neither loses nor doubles it."""
+        """Record the debt in the same turn that saves the claim, so that a restart neither loses nor doubles it."""
         job = self._on_credit.pop(state.agreement_id, None)
         if job is None or state.body is None or not is_votable(state.body.vote.status):
             return

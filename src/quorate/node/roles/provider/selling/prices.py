@@ -1,6 +1,6 @@
-"""Keeps a provider's price rule (`market/repricing.py`), measures how busy it is, and has each new price offered.
+"""Stores a provider's price rule (`market/repricing.py`), measures its load, and posts an offer for each new price.
 
-An offer is binding until it expires. So a new price never changes what an earlier offer has promised.
+An offer is binding until it expires, so a new price never changes what an earlier offer has promised.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from quorate.node.node import Node
 ROW = ("own_offer", b"tariff")
 SAMPLE_MS = 10_000
 CHANGES_MAX, CHANGES_MS = 8, 2 * HOUR_MS
-"""Each change is a new offer, and the ledger takes only 16 at a time."""
+"""The rate limit of price changes. Each change is a new offer, and the ledger accepts only 16 at a time."""
 
 
 class _Saved(msgspec.Struct, frozen=True):
-    """A `proof_micro` that the operator has set does not follow the tariff."""
+    """The saved price settings. If the operator has set `proof_micro`, it does not scale with the price rule."""
 
     tariff: PriceRule
     changed_ms: tuple[int, ...] = ()
@@ -35,7 +35,7 @@ class _Saved(msgspec.Struct, frozen=True):
 
 
 class OwnPrices:
-    """`busy` is the share of the slots in use now, in thousandths. `offer` makes a standing offer with new prices."""
+    """A provider's prices. `busy` returns the share of slots in use, per mille, and `offer` posts new prices."""
 
     def __init__(self, node: Node, busy: Callable[[], int], offer: Callable[[Prices, Turn], None]) -> None:
         self._node = node
@@ -45,7 +45,7 @@ class OwnPrices:
         self._next_sample = node.alarm("price", self._sample)
 
     def open(self, measured: Offer, proofs: tuple[int, ...] = ()) -> Offer:
-        """The first offer of this start. `measured` and `proofs` have the prices of the configuration."""
+        """Load the saved rule and return the first offer with its prices. The arguments have the configured prices."""
         self._listed, row = measured.prices.proving(proofs), self._node.ports.store.load(*ROW)
         self._saved = unpack(row, _Saved) if row else _Saved(first_tariff(measured.prices))
         self._plan()
@@ -60,7 +60,7 @@ class OwnPrices:
         return _standing(self._listed, self._saved)
 
     def seller(self, offer: Offer) -> Seller:
-        """A bid scales the whole list. So the list gets the price of proofs that leads to the standing one."""
+        """Return the inputs for a bid. Bids scale all prices, so a fixed proof price is divided by that scale first."""
         listed, saved = self._listed, self._saved
         if saved.proof_micro is not None or not saved.proves:
             own = listed.per_mega_fuel_micro * FINE or saved.tariff.level
@@ -76,7 +76,7 @@ class OwnPrices:
         return PriceView(prices.per_mega_fuel_micro, floor, prices.base_micro, *rule, prices.prove_micro)
 
     async def change(self, order: PriceOrder) -> PriceView:
-        """Returns when the change is saved. Raises InvalidField or TooFast."""
+        """Change the prices, and return once the change is saved. Raise InvalidField or TooFast."""
         await in_turn(self._node.put, lambda turn: self._change(order, turn))
         return self.view()
 
@@ -143,7 +143,7 @@ class OwnPrices:
 
 
 def _standing(listed: Prices, saved: _Saved) -> Prices:
-    """The larger classes of proofs keep the proportions of the configuration."""
+    """Return the current prices. Larger classes of proofs keep their configured ratio to the smallest one."""
     prices, usual = prices_at(listed, saved.tariff.level), listed.prove_micro
     if not (saved.proves and usual):
         return prices.proving(())

@@ -1,5 +1,4 @@
-"""A provider's reservations. What is paid for one is in its channel, so a booking never changes
-(docs/adr/market.md)."""
+"""A provider's reservations of machines. Payments are tracked in each booking's channel (docs/adr/market.md)."""
 
 from __future__ import annotations
 
@@ -26,10 +25,10 @@ from quorate.node.node import Node
 
 ROWS = "booking"
 UNPAID_MS = 30_000
-"""How long machines are kept before the first payment."""
+"""How long machines are held before the first payment."""
 LAPSES_MAX, LAPSE_COUNTS_MS = 3, 3_600_000
-"""A node that has left so many bookings unpaid within this time cannot book. Otherwise it could keep machines idle for
-ever. One lost message must not bar an honest node."""
+"""A node that has left `LAPSES_MAX` bookings unpaid within this time cannot book, or it could keep machines idle
+forever. The limit is above one, so that a single lost message does not bar an honest node."""
 BOOKINGS_MAX = 256
 
 
@@ -44,7 +43,7 @@ class Booked(msgspec.Struct, frozen=True):
 
 
 class Bookings:
-    """`given` finds an offer with which this provider has answered an ask. `free_for` counts the free machines."""
+    """A provider's bookings. `given` looks up one of its bids by digest, and `free_for` counts the free machines."""
 
     def __init__(
         self,
@@ -64,12 +63,11 @@ class Bookings:
         node.read(KeepMachines, self._asked_to_keep)
 
     def kept(self) -> dict[bytes, Hold]:
-        """A booking that has run out is forgotten at once. A late payment must not bring it back, because the machines
-        may be sold again."""
+        """Return the active bookings. Expired ones are dropped for good, because their machines may be sold again."""
         now_ms = self._node.ports.clock.now_ms()
         for key, booking in list(self._bookings.items()):
             if now_ms >= self._paid_until_ms(booking):
-                # A provider that was away may have missed the payment itself.
+                # Count no lapse if the provider has restarted since, as it may have missed the payment.
                 if not self._has_paid(booking) and booking.booked_ms >= self._started_ms:
                     self._lapsed[key] = msgspec.structs.replace(booking, has_lapsed=True)
                 del self._bookings[key]
@@ -81,7 +79,7 @@ class Bookings:
         turn.save(ROWS, key, pack(booking) if booking else None)
 
     def _lapses_of(self, node: NodeId) -> int:
-        """A late payment makes up for a lapse."""
+        """Count the recent bookings that `node` has left unpaid. A late payment cancels a lapse."""
         for key, booking in list(self._lapsed.items()):
             if self._node.ports.clock.now_ms() >= booking.booked_ms + LAPSE_COUNTS_MS:
                 del self._lapsed[key]
@@ -89,7 +87,7 @@ class Bookings:
         return sum(one.node == node and not self._has_paid(one) for one in self._lapsed.values())
 
     def _has_paid(self, booking: Booked) -> bool:
-        """For the first minutes."""
+        """Return whether the booking's first minutes have been paid."""
         channel, hold = self._channels.machines.get(booking.channel), booking.hold
         due_micro = reservations.due_minutes(hold, 0) * hold.machines * booking.minute_micro
         return channel is not None and channel.paid_micro >= due_micro
@@ -104,7 +102,7 @@ class Bookings:
         return reservations.paid_until_ms(hold, minutes)
 
     def of(self, node: NodeId, requester: NodeId, hold: Hold) -> bytes:
-        """The paid booking on which such a job may run, or nothing."""
+        """Return the key of the paid booking on which such a job may run, or b"" if there is none."""
         self.kept()
         fitting = (
             key for key, one in self._bookings.items() if (node, requester, hold) == (one.node, one.requester, one.hold)
@@ -115,7 +113,7 @@ class Bookings:
         return self._channels.machines.live[booking.channel].paid_micro
 
     def refusal(self, state: LeaseState) -> str:
-        """Why a checked assignment cannot run here."""
+        """Return why a validated assignment cannot run here, or "" if it can."""
         core = state.job.core
         if any(booking.channel == state.terms.channel for booking in self._bookings.values()):
             return "the channel pays for a reservation"
@@ -127,7 +125,7 @@ class Bookings:
         return self.of(core.node, core.requester, core.buy.hold) if core.buy else b""
 
     def answer(self, ask: Ask, standing: Offer) -> Offer | str:
-        """An ask without a job wants machines. A job on reserved machines is paid already."""
+        """Price a request for offers: a new booking if it names no job, or a free job on machines already booked."""
         if ask.wanted.run_ms:
             is_booked = self.of(ask.node, ask.requester, ask.hold)
             return reservations.for_nothing(standing) if is_booked else "it keeps no such machines for you"
