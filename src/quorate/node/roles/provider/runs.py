@@ -145,8 +145,8 @@ class Runs:
         try:
             async with self.sealer.open_folder(key, state.job.core, is_wanted) as folder, AsyncExitStack() as held:
                 return await self._run(key, state, folder, held)
-        except DataUnavailable as fault:
-            return Ended(lease.Unopenable(str(fault)))
+        except DataUnavailable as error:
+            return Ended(lease.Unopenable(str(error)))
 
     def is_fetching(self, key: bytes) -> bool:
         """Return whether the lease is waiting for data sets or wheels."""
@@ -160,9 +160,9 @@ class Runs:
             async with program.reading:
                 modules = program.modules = program.modules or await self._modules(state)
             blob = await self._held.get_or_fetch(job.input_of(state.number), state.node)
-        except TooLarge as fault:
-            return Ended(lease.Unopenable(named(fault)))
-        further = await self._further(state, kind)
+        except TooLarge as error:
+            return Ended(lease.Unopenable(named(error)))
+        further = await self._load_extra_blobs(state, kind)
         if modules is None or blob is None or further is None:
             return Ended(lease.Unopenable("blob_missing"))
         if state.terms.attested:
@@ -187,12 +187,12 @@ class Runs:
                 held.push_async_exit(await self.wheels.fetch(key, state.node, modules, is_wanted))
             if job.core.data or guest.workspace.data:
                 guest = await self._with_data(state, guest, is_wanted, held)
-        except (DataUnavailable, WheelsUnavailable) as fault:
-            return Ended(lease.Unopenable(str(fault)))
-        except (BadSeal, BadCommitment, MalformedBytes) as fault:
-            log.info("the input of %s does not match its commitment: %s", key.hex()[:8], type(fault).__name__)
+        except (DataUnavailable, WheelsUnavailable) as error:
+            return Ended(lease.Unopenable(str(error)))
+        except (BadSeal, BadCommitment, MalformedBytes) as error:
+            log.info("the input of %s does not match its commitment: %s", key.hex()[:8], type(error).__name__)
             return Ended(
-                lease.Unopenable("array_mismatch" if isinstance(fault, MalformedBytes) else "input_unopenable")
+                lease.Unopenable("array_mismatch" if isinstance(error, MalformedBytes) else "input_unopenable")
             )
         if not is_wanted():
             return Ended(None)  # cancelled while its blobs were read, before there was a guest to stop
@@ -205,10 +205,10 @@ class Runs:
             task = replace(task, result_folder=folder.path, memory_wait_ms=self._wait_ms(state))
             execution = await self.holds.run(task, state)
             after = kind.left_behind(guest, execution)
-        except (UserError, MalformedBytes) as fault:
-            return Ended(lease.Unopenable(named(fault)))
-        except (DataUnavailable, NoSlot) as fault:
-            return Ended(lease.Unopenable(str(fault)))
+        except (UserError, MalformedBytes) as error:
+            return Ended(lease.Unopenable(named(error)))
+        except (DataUnavailable, NoSlot) as error:
+            return Ended(lease.Unopenable(str(error)))
         finally:
             self._start_notices.pop(key).cancel()
             if meter := self._meters.get(key):
@@ -315,7 +315,7 @@ class Runs:
         loop = asyncio.get_running_loop()
         self._start_notices[key] = loop.call_later(REPEATING_NOTICE_S, self._notify_repeating, key)
 
-    async def _further(self, state: LeaseState, kind: ProgramKind) -> dict[str, bytes] | None:
+    async def _load_extra_blobs(self, state: LeaseState, kind: ProgramKind) -> dict[str, bytes] | None:
         """Return the additional blobs that this kind of program needs, or None if one is missing."""
         found = {}
         for name, digest in kind.blobs(state.job.core).items():
@@ -350,13 +350,13 @@ class Runs:
         return tuple(found)
 
 
-def named(fault: Exception) -> str:
+def named(error: Exception) -> str:
     """Convert an error into a short refusal text for the requester."""
-    if isinstance(fault, QuotaReached):
-        return fault.message
-    if isinstance(fault, MalformedModule):  # its text may quote a sealed module
-        return f"MalformedModule {fault.field}; fix: the file is invalid, and quorate run --here says why"[:120]
-    return f"{type(fault).__name__} {getattr(fault, 'field', '')}".rstrip()[:120]
+    if isinstance(error, QuotaReached):
+        return error.message
+    if isinstance(error, MalformedModule):  # its text may quote a sealed module
+        return f"MalformedModule {error.field}; fix: the file is invalid, and quorate run --here says why"[:120]
+    return f"{type(error).__name__} {getattr(error, 'field', '')}".rstrip()[:120]
 
 
 class UseMeter:

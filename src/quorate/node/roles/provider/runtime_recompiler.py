@@ -29,11 +29,11 @@ async def prepare_again(store: RuntimeStore, guest_memory_bytes: int) -> None:
             continue
         log.warning("runtime %s is being recompiled for this build of the engine: %s", known.name, known.compile_time)
         # If the node stops meanwhile, the next attempt resumes after the last completed step.
-        fault = await fetch_fault((*COMMAND, str(store.folder), known.name))
+        failure = await fetch_fault((*COMMAND, str(store.folder), known.name))
         store.recompilation_ended.add(known.name)
-        if fault:
+        if failure:
             log.error(
-                "runtime %s is not offered until you run `quorate runtime add %s`: %s", known.name, known.name, fault
+                "runtime %s is not offered until you run `quorate runtime add %s`: %s", known.name, known.name, failure
             )
 
 
@@ -44,8 +44,8 @@ def main(folder: str, name: str) -> None:
     try:
         installer = Installer(RuntimeStore(Path(folder)), runtime_named(name), lambda line: None)
         asyncio.run(installer.add(None, memory_available()))
-    except QuorateError as fault:
-        node.send(str(fault))
+    except QuorateError as error:
+        node.send(str(error))
     else:
         node.send("")
 

@@ -76,8 +76,8 @@ class Passed(NamedTuple):
 async def self_test(config: NodeConfig, engine: Engine) -> Passed:
     """Run every test program. `engine` must already be started."""
     engine_version = await _engine_name(engine)  # first, because a worker caches only its first machine code
-    capabilities, layers = await _capabilities(engine)
-    tiers, memory_bytes, fuel_per_s = await _strength(config, engine)
+    capabilities, layers = await _test_capabilities(engine)
+    tiers, memory_bytes, fuel_per_s = await _test_tiers(config, engine)
     return Passed((*capabilities, *tiers), memory_bytes, engine_version, layers, fuel_per_s)
 
 
@@ -117,7 +117,7 @@ async def measured_offer(
         cpu_cores=machine.cpu_cores,
         storage_bytes=machine.storage_bytes,
         bandwidth_bytes_per_s=machine.bandwidth_bytes_per_s,
-        fuel_per_s=_held(config, steady(config.folder, "fuel_per_s", shown.fuel_per_s)),
+        fuel_per_s=_scale_to_profile(config, steady(config.folder, "fuel_per_s", shown.fuel_per_s)),
         device_profile=config.device_profile,
         gpu_units=0,
         slots=config.slots,
@@ -129,7 +129,7 @@ async def measured_offer(
     )
 
 
-def _held(config: NodeConfig, amount: int) -> int:
+def _scale_to_profile(config: NodeConfig, amount: int) -> int:
     """Scale `amount` by the device profile's CPU share. The self-test itself runs at full speed, for a fast start."""
     profile = profile_named(config.device_profile)
     return amount * profile.cpu_per_mille // WHOLE_CORE if profile else amount
@@ -139,12 +139,12 @@ async def _engine_name(engine: Engine) -> str:
     name, differences = await behaviour_of(engine)
     if differences:
         fix = "reinstall Quorate with the wasmtime version that it requires, and restart"
-        said = "the engine is offered as %s, and cannot vote with released ones: %s (%d vectors differ); fix: %s"
-        log.error(said, name, differences[0], len(differences), fix)
+        text = "the engine is offered as %s, and cannot vote with released ones: %s (%d vectors differ); fix: %s"
+        log.error(text, name, differences[0], len(differences), fix)
     return name
 
 
-async def _capabilities(engine: Engine) -> tuple[list[str], tuple[str, ...]]:
+async def _test_capabilities(engine: Engine) -> tuple[list[str], tuple[str, ...]]:
     shown: list[str] = []
     layers: tuple[str, ...] = ()
     for known in _known():
@@ -162,20 +162,20 @@ async def _capabilities(engine: Engine) -> tuple[list[str], tuple[str, ...]]:
     return shown, layers
 
 
-async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int, int]:
+async def _test_tiers(config: NodeConfig, engine: Engine) -> tuple[list[str], int, int]:
     """Return the tiers that passed, the memory that a guest got, and its speed. The light tier is tested at its limits.
     The full tier is tested with all of its memory but only the light tier's fuel, because more would take seconds. The
     measured speed shows whether the whole fuel would fit into the time limit."""
     whole = min(memory_for_a_guest(1, config.providers_here), round_memory(config.guest_memory_bytes_max))
     memory = tested = power_of_two_in(min(whole, LIMITS_MAX.memory_bytes))
-    light = await _filled(engine, min(memory, TIER_LIMITS["light"][0]))
+    light = await _fill_memory(engine, min(memory, TIER_LIMITS["light"][0]))
     if light is None:
         return [], 0, 0
-    while memory > TIER_LIMITS["light"][0] and await _filled(engine, memory) is None:
+    while memory > TIER_LIMITS["light"][0] and await _fill_memory(engine, memory) is None:
         memory //= 2
     fits = []
     for tier, (memory_bytes, fuel, run_ms) in TIER_LIMITS.items():
-        if memory >= memory_bytes and light.cpu_ms * fuel <= run_ms * _held(config, light.fuel_used):
+        if memory >= memory_bytes and light.cpu_ms * fuel <= run_ms * _scale_to_profile(config, light.fuel_used):
             fits.append(tier)
         else:
             log.info("tier %s is not offered: a program may use only %d MiB here", tier, memory >> 20)
@@ -184,7 +184,7 @@ async def _strength(config: NodeConfig, engine: Engine) -> tuple[list[str], int,
     return tiers, whole if memory == tested else memory, 1000 * light.fuel_used // max(1, light.cpu_ms)
 
 
-async def _filled(engine: Engine, memory_bytes: int) -> Execution | None:
+async def _fill_memory(engine: Engine, memory_bytes: int) -> Execution | None:
     """Run a program that fills `memory_bytes` and uses the light tier's fuel. Return None if it failed."""
     fuel = TIER_LIMITS["light"][1]
     execution = await engine.run(

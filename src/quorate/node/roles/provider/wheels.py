@@ -65,14 +65,14 @@ class MemberWheels:
         self._waiting: dict[bytes, EnvironmentLock] = {}
         self._unpaid: list[Digest] = []
         self._turns: WeakValueDictionary[tuple[Digest, NodeId], asyncio.Lock] = WeakValueDictionary()
-        node.package_sources.append(self._lend)
+        node.package_sources.append(self._serve_range)
 
     async def fetch(
         self, key: bytes, source: NodeId, modules: Sequence[Module], is_wanted: Callable[[], bool]
     ) -> AsyncExitStack:
         """Prepare a job's packages, which are kept until the returned stack is closed. Return early if it is
         stopped."""
-        task = asyncio.ensure_future(self._ready(key, source, modules))
+        task = asyncio.ensure_future(self._prepare(key, source, modules))
         await wait_while(is_wanted, task)
         if task.done():
             return task.result()
@@ -90,7 +90,7 @@ class MemberWheels:
         finally:
             self._unpaid.remove(lock)
 
-    async def _ready(self, key: bytes, source: NodeId, modules: Sequence[Module]) -> AsyncExitStack:
+    async def _prepare(self, key: bytes, source: NodeId, modules: Sequence[Module]) -> AsyncExitStack:
         """Fetch and prepare the packages. Jobs with the same lock file are serialized, so each wheel is fetched
         once."""
         store = self._native.store
@@ -105,9 +105,9 @@ class MemberWheels:
                     await self._keep(sent, lock)
                 allowance = self._node.part(OrganisationCaps).allowance(PREPARING, source)
                 await held.enter_async_context(self._native.prepare(lock, partial(self._from_mesh, source), allowance))
-        except QuorateError as fault:
-            log.info("could not get the packages for job %s: %s", key.hex()[:8], fault)
-            raise WheelsUnavailable(_refusal(fault, lock, store.folder)) from None
+        except QuorateError as error:
+            log.info("could not get the packages for job %s: %s", key.hex()[:8], error)
+            raise WheelsUnavailable(_refusal(error, lock, store.folder)) from None
         finally:
             self._waiting.pop(key, None)
         return held
@@ -134,12 +134,12 @@ class MemberWheels:
     async def _from_mesh(self, source: NodeId, sha256: bytes, size_bytes: int, target: Path) -> bool:
         if await borrow_package(self._node, sha256, size_bytes, target, but=source):
             return True
-        if not await self._comes_to(source, Digest(sha256), size_bytes):
+        if not await self._await_at_source(source, Digest(sha256), size_bytes):
             return False
         with target.open("wb") as file:
             return await download(self._node.fetcher, sha256, size_bytes, file, sources=(source,), others=())
 
-    async def _comes_to(self, source: NodeId, sha256: Digest, size_bytes: int) -> bool:
+    async def _await_at_source(self, source: NodeId, sha256: Digest, size_bytes: int) -> bool:
         """Return whether the requester's node has the wheel. Wait while that node downloads it or restarts."""
         now = asyncio.get_running_loop().time
         until = now() + patience_s(size_bytes)
@@ -151,19 +151,19 @@ class MemberWheels:
             await asyncio.sleep(PAUSE_S)
         return False
 
-    async def _lend(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
+    async def _serve_range(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
         """Serve a range of a package to a peer, but only one from the provider's index that any job could read
         anyway."""
         is_lent = self._native.capabilities and self._files.is_public(sha256)
         return await file_range(self._files, sha256, offset, size) if is_lent else None
 
 
-def _refusal(fault: QuorateError, lock: EnvironmentLock, folder: Path) -> str:
+def _refusal(error: QuorateError, lock: EnvironmentLock, folder: Path) -> str:
     """Build a refusal text: the cause without local paths, and as many of the suggested fixes as fit."""
-    text = f"{'packages' if lock.conda else 'wheels'}: {fault.message}".replace(str(folder), "its cache")
+    text = f"{'packages' if lock.conda else 'wheels'}: {error.message}".replace(str(folder), "its cache")
     for package in (*lock.packages, ZSTD_WHEEL):
         text = text.replace(package.file_name, f"{package.package} {package.version}")
-    fix = fault.fix
+    fix = error.fix
     while fix and len(f"{text}; fix: {fix}") > REFUSAL_CHARACTERS_MAX:
         fix = fix.rpartition(", ")[0]
     return f"{text}; fix: {fix}" if fix else text[:REFUSAL_CHARACTERS_MAX]

@@ -57,10 +57,10 @@ class FriendSales:
         if buy is None or buy.way != "friend":
             return ""
         prices = prices_for(state.job.core, self._standing())
-        most_micro = job_price_at_most(prices, state.job)
-        refusal = self.refusal(state.node, most_micro)
+        max_micro = job_price_at_most(prices, state.job)
+        refusal = self.refusal(state.node, max_micro)
         if not refusal and not (state.node in circle.rules and circle.rules[state.node].free):
-            self._on_credit[state.agreement_id] = _OnCredit(guarantor_of(circle, state.node), prices, most_micro)
+            self._on_credit[state.agreement_id] = _OnCredit(guarantor_of(circle, state.node), prices, max_micro)
         return refusal
 
     def ran(self, state: LeaseState, turn: Turn) -> None:

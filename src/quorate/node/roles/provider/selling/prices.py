@@ -48,7 +48,7 @@ class OwnPrices:
         """Load the saved rule and return the first offer with its prices. The arguments have the configured prices."""
         self._listed, row = measured.prices.proving(proofs), self._node.ports.store.load(*ROW)
         self._saved = unpack(row, _Saved) if row else _Saved(first_tariff(measured.prices))
-        self._plan()
+        self._schedule_sample()
         return msgspec.structs.replace(measured, prices=self._standing)
 
     def add_proofs(self, proofs: tuple[int, ...], turn: Turn) -> None:
@@ -72,7 +72,7 @@ class OwnPrices:
         tariff, prices = self._saved.tariff, self._standing
         moves_ms = tariff.due_ms if tariff.auto else 0
         floor = tariff.floor // FINE
-        rule = (tariff.auto, self._mean(), moves_ms)
+        rule = (tariff.auto, self._mean_load(), moves_ms)
         return PriceView(prices.per_mega_fuel_micro, floor, prices.base_micro, *rule, prices.prove_micro)
 
     async def change(self, order: PriceOrder) -> PriceView:
@@ -82,7 +82,7 @@ class OwnPrices:
 
     def _change(self, order: PriceOrder, turn: Turn) -> None:
         now, old = self._node.ports.clock.now_ms(), self._saved.tariff
-        new = msgspec.structs.replace(self._with_proofs(order), tariff=_ordered(old, order, now))
+        new = msgspec.structs.replace(self._with_proofs(order), tariff=_apply_order(old, order, now))
         is_offered = new.tariff.level != old.level or _standing(self._listed, new) != self._standing
         recent = tuple(time_ms for time_ms in self._saved.changed_ms if time_ms > now - CHANGES_MS)
         if is_offered and len(recent) >= CHANGES_MAX:
@@ -95,7 +95,7 @@ class OwnPrices:
                 fix=fix,
             )
         self._keep(msgspec.structs.replace(new, changed_ms=(*recent, now) if is_offered else recent), turn)
-        self._plan()
+        self._schedule_sample()
 
     def _with_proofs(self, order: PriceOrder) -> _Saved:
         saved, amount = self._saved, order.proof_micro
@@ -128,18 +128,18 @@ class OwnPrices:
         if self._standing != before:
             self._offer(self._standing, turn)
 
-    def _plan(self) -> None:
+    def _schedule_sample(self) -> None:
         self._next_sample.set(Millis(self._node.now() + SAMPLE_MS) if self._saved.tariff.auto else None)
 
-    def _mean(self) -> int:
+    def _mean_load(self) -> int:
         return self._busy_sum // self._samples if self._samples else self._busy()
 
     def _sample(self, key: bytes, turn: Turn) -> None:
         self._samples, self._busy_sum = self._samples + 1, self._busy_sum + self._busy()
-        tariff = followed(self._saved.tariff, self._mean(), self._node.ports.clock.now_ms())
+        tariff = followed(self._saved.tariff, self._mean_load(), self._node.ports.clock.now_ms())
         if tariff != self._saved.tariff:
             self._keep(msgspec.structs.replace(self._saved, tariff=tariff), turn)
-        self._plan()
+        self._schedule_sample()
 
 
 def _standing(listed: Prices, saved: _Saved) -> Prices:
@@ -152,7 +152,7 @@ def _standing(listed: Prices, saved: _Saved) -> Prices:
     return prices.proving(min(least * max(1, one) // max(1, usual[0]), AMOUNT_MAX) for one in usual)
 
 
-def _ordered(old: PriceRule, order: PriceOrder, now_ms: int) -> PriceRule:
+def _apply_order(old: PriceRule, order: PriceOrder, now_ms: int) -> PriceRule:
     for field, amount in (("floor", order.floor_micro), ("standing", order.standing_micro)):
         if amount is not None and not 1 <= amount <= PRICE_MAX:
             limit = f"1 to {PRICE_MAX:,} micro-credits per million fuel"

@@ -60,7 +60,7 @@ class Bookings:
         self._bookings = {key: one for key, one in saved.items() if not one.has_lapsed}
         self._lapsed = {key: one for key, one in saved.items() if one.has_lapsed}
         self._started_ms = node.ports.clock.now_ms()
-        node.read(KeepMachines, self._asked_to_keep)
+        node.read(KeepMachines, self._on_booking_request)
 
     def kept(self) -> dict[bytes, Hold]:
         """Return the active bookings. Expired ones are dropped for good, because their machines may be sold again."""
@@ -130,50 +130,50 @@ class Bookings:
             is_booked = self.of(ask.node, ask.requester, ask.hold)
             return reservations.for_nothing(standing) if is_booked else "it keeps no such machines for you"
         prices = prices_of(minute=reservations.minute_micro(standing.prices))
-        return self._unbookable(ask.node, ask.hold) or msgspec.structs.replace(standing, prices=prices)
+        return self._booking_refusal(ask.node, ask.hold) or msgspec.structs.replace(standing, prices=prices)
 
-    def _unbookable(self, node: NodeId, hold: Hold) -> str:
+    def _booking_refusal(self, node: NodeId, hold: Hold) -> str:
         self.kept()
         if self._lapses_of(node) >= LAPSES_MAX:
             return f"your node has not paid for {LAPSES_MAX} bookings; try again in an hour"
         try:
             reservations.require_bookable(hold, self._node.ports.clock.now_ms())
-        except UserError as fault:
-            return f"{fault.field}: {fault.message}"[:120]
+        except UserError as error:
+            return f"{error.field}: {error.message}"[:120]
         free = self._free_for(hold) if len(self._bookings) < BOOKINGS_MAX else 0
         return f"{NO_ROOM}{free}" if free < hold.machines else ""
 
-    def _asked_to_keep(self, message: Message, turn: Turn) -> None:
-        wish = decode(message.body, KeepMachines)
-        if not self._channels.machines.knows(wish.channel):
-            self._channels.ask_for(wish.channel, turn)
+    def _on_booking_request(self, message: Message, turn: Turn) -> None:
+        request = decode(message.body, KeepMachines)
+        if not self._channels.machines.knows(request.channel):
+            self._channels.ask_for(request.channel, turn)
             return
-        refusal = "" if wish.offer in self.kept() else self._book(message.sender, wish, turn)
-        booking = self._bookings.get(wish.offer)
-        if booking and (booking.node, booking.channel) != (message.sender, wish.channel):
+        refusal = "" if request.offer in self.kept() else self._book(message.sender, request, turn)
+        booking = self._bookings.get(request.offer)
+        if booking and (booking.node, booking.channel) != (message.sender, request.channel):
             refusal = "the offer is taken"
         elif not self._node.drain.takes_work:
             refusal = "it is out of service"
         paid_micro = MicroCredits(self._paid_micro(booking) if booking and not refusal else 0)
-        turn.send(message.sender, MachinesKept(wish.offer, refusal, paid_micro), after_save=True)
+        turn.send(message.sender, MachinesKept(request.offer, refusal, paid_micro), after_save=True)
 
-    def _book(self, node: NodeId, wish: KeepMachines, turn: Turn) -> str:
-        offer, channel = self._given(wish.offer), self._channels.machines.live.get(wish.channel)
+    def _book(self, node: NodeId, request: KeepMachines, turn: Turn) -> str:
+        offer, channel = self._given(request.offer), self._channels.machines.live.get(request.channel)
         now_ms = self._node.ports.clock.now_ms()
         if offer is None or offer.hold.kind != "reserved" or not offer.prices.per_minute_micro:
             return "it has made no such offer"
-        if now_ms >= offer.expires_ms or wish.offer in self._lapsed:
+        if now_ms >= offer.expires_ms or request.offer in self._lapsed:
             return "it keeps the machines no more"
         if channel is None or channel.stage != "open" or channel.opened.node != node:
             return "the channel is closed"
-        is_used = channel.paid_micro or channel.earned_micro or wish.channel in self._channels.jobs
-        if is_used or any(booking.channel == wish.channel for booking in self._bookings.values()):
+        is_used = channel.paid_micro or channel.earned_micro or request.channel in self._channels.jobs
+        if is_used or any(booking.channel == request.channel for booking in self._bookings.values()):
             return "the channel has paid for something else"
         if channel.opened.amount_micro < reservations.total_micro(offer.hold, offer.prices.per_minute_micro):
             return "the channel holds less than the price"
-        if refusal := self._unbookable(node, offer.hold):
+        if refusal := self._booking_refusal(node, offer.hold):
             return refusal
-        booking = Booked(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, wish.channel, now_ms)
-        turn.put(self._bookings, wish.offer, booking)
-        turn.save(ROWS, wish.offer, pack(booking))
+        booking = Booked(node, channel.opened.payer, offer.hold, offer.prices.per_minute_micro, request.channel, now_ms)
+        turn.put(self._bookings, request.offer, booking)
+        turn.save(ROWS, request.offer, pack(booking))
         return ""
