@@ -1,4 +1,4 @@
-"""The runner of steps: it does what the stage of each asks for, and reports the outcome to its case."""
+"""Runs the steps of cases: does the work of each step's current stage, and reports the outcome to its case."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from quorate.products.clauses.rules.log_entries import Entry
 log = logging.getLogger("quorate.agent")
 
 JOBS_AT_ONCE = 64
-"""More would only wait at the providers, where their clocks run and rank does not count."""
+"""More jobs would only queue at the providers, where their timeouts run and the case's rank is ignored."""
 AGAIN_S, AGAIN_S_MAX = 0.5, 30.0
 UNREACHED = "the node or the ledger does not respond"
 _WITH_JOB = ("starting", "running", "cancelling")
 
 
 class JobPlaces:
-    """Lets so many jobs run at once, the lowest rank first."""
+    """A semaphore with `places` slots that serves the waiter with the lowest rank first."""
 
     def __init__(self, places: int) -> None:
         self.places = places
@@ -45,12 +45,12 @@ class JobPlaces:
             await turn
 
     def hold(self, name: str) -> None:
-        """For a job that runs already."""
+        """Take a slot without waiting, for a job that is already running."""
         self._holders.add(name)
 
     def leave(self, name: str) -> None:
         self._holders.discard(name)
-        # A turn later, so that the next step of the same case is in the line by then.
+        # Wait one loop iteration, so that the same case's next step is queued by then.
         asyncio.get_running_loop().call_soon(self._hand_out)
 
     def _hand_out(self) -> None:
@@ -62,7 +62,7 @@ class JobPlaces:
 
 
 class StepWorkers:
-    """Each step in progress has one task. It acts only on a state that is saved."""
+    """Runs one task for each step in progress. A task acts only on state that is already saved."""
 
     def __init__(self, tools: AgentContext, cases: Cases, jobs: StepJobs, judge: Judge, payer: Payer) -> None:
         self._tools, self._cases, self._jobs, self._judge, self._payer = tools, cases, jobs, judge, payer
@@ -111,7 +111,7 @@ class StepWorkers:
             _leave(lines, place)
 
     def _lines(self, run: StepRun) -> list[JobPlaces]:
-        """Of two calls of one contract at once, one would lose. So they take turns."""
+        """Return the semaphores that a step needs. Calls of one contract are serialized, or one would conflict."""
         if run.step.contract:
             return [self._callers[run.step.contract], self.places]
         return [] if run.step.pays else [self.places]
@@ -124,11 +124,11 @@ class StepWorkers:
                 await line.take(place, rank(case))
 
     async def _tried(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
-        """None means: try again. No fault of one case ends the agent."""
+        """Run a stage and handle its errors, so that no case can stop the agent. Return None to retry."""
         try:
             return await self._done(case, run, prepared)
         except (WorldError, TooFast) as fault:
-            # While a job is being submitted, nobody knows whether it exists.
+            # Once submission has begun the job may exist, so retry instead of holding the step.
             said = fault.message if isinstance(fault, TooFast) else UNREACHED
             return None if run.stage in _WITH_JOB else StepHeld(run.step.name, said)
         except QuorateError as fault:
@@ -156,13 +156,13 @@ class StepWorkers:
         return await self._jobs.vote(case, run)
 
     async def _started(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent:
-        """`prepared` has the job only if it was judged just now."""
+        """Run the stage `judging` or `starting`. `prepared` has the job only if it was judged just now."""
         if run.stage == "judging":
             prepared[run.tries] = made = await self._jobs.prepared(case, run)
             return await self._judge.judge(case, run, made.draft)
         made = prepared.get(run.tries) or await self._jobs.prepared(case, run)
         if run.tries not in prepared and not await self._jobs.exists(case, run, made):
-            return StepHeld(run.step.name, run.waits_for)  # the decision may be days old, so it is made again
+            return StepHeld(run.step.name, run.waits_for)  # the decision may be days old, so judge the step again
         return await self._jobs.submit(case, run, made)
 
 

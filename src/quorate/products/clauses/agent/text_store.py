@@ -1,4 +1,4 @@
-"""The signed texts of an agent: clauses, policies and orders. Old versions stay, because their cases need them."""
+"""Stores an agent's signed texts: clauses, policies and emergency orders. Old versions are kept for their cases."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ TEXTS = "text"
 
 
 class TextFacts(NamedTuple):
-    """What the check of a signed text has found. `until_ms` is 0 unless the text ends by itself."""
+    """The facts from verifying a signed text. `until_ms` is its expiry time, or 0 if it has none."""
 
     kind: TextKind
     name: str
@@ -39,7 +39,7 @@ class TextFacts(NamedTuple):
 
 
 class KeptText(msgspec.Struct, frozen=True):
-    """`payload` is the text itself. `sealed` has the salted files of a clause's private inputs, by their paths."""
+    """A stored text. `payload` is its content. `sealed` maps the paths of private inputs to their salted files."""
 
     facts: TextFacts
     digest: FileName
@@ -55,7 +55,7 @@ class KeptText(msgspec.Struct, frozen=True):
 
 
 class TextStore:
-    """Which policies and orders stand is kept by the client, for all commands of this machine."""
+    """The published texts. Which policies and orders are in force is stored by the client, for the whole machine."""
 
     def __init__(self, tools: AgentContext) -> None:
         self._tools = tools
@@ -75,7 +75,7 @@ class TextStore:
         return "expired" if 0 < text.facts.until_ms <= self._tools.now_ms() else "stands"
 
     def standing(self, kind: TextKind) -> list[KeptText]:
-        """In the order of their names."""
+        """Return the texts of this kind that are in force, sorted by name."""
         newest = (self.newest[key] for key in sorted(self.newest) if key[0] == kind)
         return [text for text in newest if self.state_of(text) == "stands"]
 
@@ -94,7 +94,7 @@ class TextStore:
         return [self.clause(text.digest) for text in self.standing("clause")]
 
     def named(self, kind: TextKind, name: str) -> KeptText:
-        """`name` may have a version. Raises UnknownClause."""
+        """Return the text with this name or name@version. Raise UnknownClause."""
         found = self.newest.get((kind, name)) or next(
             (text for text in self.by_digest.values() if (text.facts.kind, text.id) == (kind, name)), None
         )
@@ -107,7 +107,7 @@ class TextStore:
         return found
 
     async def publish(self, envelope: bytes, files: Mapping[str, bytes]) -> KeptText:
-        """The same text again changes nothing, except the unpinned sealed files that later cases and attempts get."""
+        """Publish a text. Publishing it again only updates its unpinned sealed files, for later cases and attempts."""
         signed = read_signed(envelope, None)
         if signed.payload_type != CLAUSE_TYPE:
             _require_named(files, ())
@@ -124,7 +124,7 @@ class TextStore:
         return text
 
     async def log_rules(self, signed: SignedText) -> KeptText:
-        """Writes a policy or an order that stands on this machine into the log, unless it is there."""
+        """Record a policy or order that is in force on this machine in the log, unless it is already there."""
         if signed.digest not in self.by_digest:
             content = content_of(signed)
             authorities = self._tools.client.policies.book().authorities_for(content) or Authorities((), 0)

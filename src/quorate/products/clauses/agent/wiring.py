@@ -1,8 +1,8 @@
-"""Puts an agent together.
+"""Assembles an agent from its parts.
 
-To add a part, write its class in a file of this folder, and make it in `Agent.__init__`. If it answers endpoints, give
-them an `ApiRole` with `RELAY` in `products/clauses/api/`, and add the part to `handlers` under that role.
-If it works in the background, add that to `run`.
+To add a part, write its class in a file of this directory, and create it in `Agent.__init__`. If it serves endpoints,
+give them an `ApiRole` with `RELAY` in `products/clauses/api/`, and add the part to `handlers` under that role. If it
+has a background task, start that in `run`.
 """
 
 from __future__ import annotations
@@ -69,10 +69,10 @@ class Agent:
         handlers[audits.RERUN] = Reruns(tools, self.auditor, self.text_store)
 
     async def run(self, ready: Callable[[], None]) -> None:
-        """Works until it is cancelled. Calls `ready` when the handlers may be asked."""
+        """Run until cancelled. Call `ready` once the handlers can accept requests."""
         async with asyncio.TaskGroup() as duties:
             duties.create_task(self.tools.journal.keep_saving())
-            await self.log_writer.open()  # first: it writes entry 0, and refuses a folder from an old copy
+            await self.log_writer.open()  # first, as it writes entry 0 and rejects an outdated backup
             duties.create_task(self.log_writer.run())
             duties.create_task(self.retention.run())
             self.workers.start(duties)
@@ -94,11 +94,11 @@ class Agent:
 
 @contextlib.asynccontextmanager
 async def open_agent(folder: Path) -> AsyncIterator[Agent]:
-    """The agent of a folder, with the disk and the clock of this machine."""
+    """Yield the agent that is stored in `folder`, using this machine's real disk and clock."""
     config = read_settings(folder / "config.json", AgentConfig, "config")
-    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out of this folder
+    store = SqliteStore(folder / "store.db")  # its lock keeps a second process out
     async with contextlib.AsyncExitStack() as held:
         held.push_async_callback(store.close)
         client = await held.enter_async_context(await aconnect(folder.parents[1], config.user))
-        client.api.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each job that runs keeps one waiting
+        client.api.allow_at_once(JOBS_AT_ONCE + CONNECTIONS_MAX)  # each running job holds one connection
         yield Agent(AgentContext(folder, client, store, SystemClock(), DiskFolder))

@@ -1,4 +1,4 @@
-"""Answers witnesses. Who is one is not the agent's choice: the cover of a clause names them on the ledger."""
+"""Serves the requests of witnesses. A clause's cover contract on the ledger, not the agent, defines who they are."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class WitnessRequests(WitnessHandler):
         return CosignedNotes(tuple(self._notes[witness] for witness in sorted(self._notes)))
 
     async def cosign(self, envelope: bytes) -> Heard:
-        """Only the newest of each witness is kept, and it makes no entry. An entry would need the next cosignature."""
+        """Store a witness's newest cosignature. It gets no log entry, which would itself need a cosignature."""
         log = self._log_writer.log
         witness, said = witness_statements.opened_testimony(envelope, witness_statements.Cosigning, log.key)
         if witness not in self._notes and not await self._is_witness_of_any(witness):
@@ -78,7 +78,7 @@ class WitnessRequests(WitnessHandler):
         return Heard(is_new=True)
 
     async def disclose(self, envelope: bytes) -> bytes:
-        """Only what the payment rests on, only while it is owed, and only as far as the clause says."""
+        """Send a witness the private files behind a payment, only while it is owed and as far as the clause allows."""
         _, said, _, case = await self._heard(envelope, witness_statements.DisclosureWish)
         if _owed(case, said) is None:
             raise NotFinished(
@@ -113,7 +113,7 @@ class WitnessRequests(WitnessHandler):
         return Heard(is_new=True)
 
     async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, CaseState]:
-        """The case is as it stands after the last await. Raises NotAllowed unless the signer is its witness."""
+        """Verify a statement, and return it with the up-to-date case. Raise NotAllowed unless a witness signed it."""
         witness, said = witness_statements.opened_testimony(envelope, kind, self._log_writer.log.key)
         clause = self._text_store.clause(self._cases.named(said.case).start.clause)
         terms = await self._terms(clause)

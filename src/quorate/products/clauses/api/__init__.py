@@ -1,1 +1,1 @@
-"""The endpoints of clauses. The agent is another process, so its handlers are protocols, which `agent/` implements."""
+"""The endpoints for clauses. The agent is another process, so its handlers are protocols that `agent/` implements."""

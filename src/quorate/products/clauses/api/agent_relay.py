@@ -1,7 +1,5 @@
-"""The relay that carries calls from the node's API to the agent's Unix socket, and their answers back.
-
-The node has checked scope and rate by then. It keeps nothing of what passes. One connection carries one question.
-"""
+"""Relays requests from the node's API to the agent's Unix socket, one per connection, and returns the responses. The
+node checks scope and rate limit first, and stores nothing of what it relays."""
 
 from __future__ import annotations
 
@@ -39,13 +37,13 @@ class _Returned(msgspec.Struct, frozen=True):
 
 
 class AgentRelay(Relay):
-    """The asking end."""
+    """The node's end of the relay."""
 
     def __init__(self, socket_path: Path) -> None:
         self._path = socket_path
 
     async def relay(self, endpoint: Endpoint[Q, A], caller: Caller, request: Q) -> A:
-        """Raises the endpoint's error, or NoNetwork if no agent answers."""
+        """Forward a request. Raise the endpoint's error, or NoNetwork if no agent is running."""
         known = caller.identities if caller.identities is None else frozenset(caller.identities)
         sent = _Relayed(endpoint.name, msgspec.structs.replace(caller, identities=known), _raw(request))
         try:
@@ -67,7 +65,7 @@ class AgentRelay(Relay):
 
 
 async def answer_relayed(handlers: Handlers, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """The agent's end of one connection. Only the owner can open its socket, so the caller is believed."""
+    """Serve one connection at the agent. Only the owner can open the socket, so the stated caller is trusted."""
     with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
         try:
             returned = _Returned(b"", _raw(await _answer(handlers, await read_message(reader))))

@@ -27,8 +27,8 @@ _Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**53 - 1)]
 
 
 class EntryFilter(Parameters, frozen=True):
-    """An entry must fit all filters that are given. `clause` is a name, or name@version. `case`, `job` and `digest` may
-    be the beginning of an id. `until_ms` itself is left out. For older entries, give the lowest place as `before`."""
+    """Filters that an entry must all match. `clause` is a name or name@version. `case`, `job` and `digest` may be id
+    prefixes. `until_ms` is exclusive. For the next page, pass the lowest `place` received as `before`."""
 
     kind: EntryKind = "any"
     clause: _Label = ""

@@ -1,4 +1,4 @@
-"""The endpoints for signed texts, events and cases. The agent answers them, and the node relays them."""
+"""The endpoints for signed texts, events and cases. The node relays their requests to the agent."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ CaseWord: TypeAlias = Annotated[
 
 
 class TextName(Parameters, frozen=True):
-    """A name stands for its newest version. `name@version` names an older one."""
+    """A signed text. A plain `name` selects its newest version, and `name@version` a specific one."""
 
     name: Annotated[str, msgspec.Meta(min_length=1, max_length=96)]
     kind: TextKind = "clause"
 
 
 class CaseName(Parameters, frozen=True):
-    """The answer waits up to `wait_ms` until the case has more `changes` than these, or has ended."""
+    """A case. The response waits up to `wait_ms` until the case has more than `changes` changes, or has ended."""
 
     case: CaseWord
     changes: Annotated[int, msgspec.Meta(ge=0, le=2**53 - 1)] = 0
@@ -45,7 +45,7 @@ class CaseName(Parameters, frozen=True):
 
 
 class CaseFilter(Parameters, frozen=True):
-    """`clause` is a name, or name@version."""
+    """Filters for the list of cases. `clause` is a name or name@version."""
 
     clause: Annotated[str, msgspec.Meta(max_length=96)] = ""
     state: Literal["any", CaseStanding] = "any"

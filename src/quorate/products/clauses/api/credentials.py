@@ -1,4 +1,4 @@
-"""The endpoints for credentials. The agent answers them, because a node must not hold the key of an issuer."""
+"""The endpoints for credentials. The agent serves them, because a node must not hold an issuer's key."""
 
 from __future__ import annotations
 

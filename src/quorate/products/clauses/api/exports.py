@@ -1,4 +1,4 @@
-"""The endpoint that puts a case into a zip."""
+"""The endpoint that exports a case as a zip file."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.products.clauses.api.clauses import CaseWord
 
 
 class ExportWish(Parameters, frozen=True):
-    """`disclose` has private steps, or `STEP.output`, with commas between. `archive` adds a seal of SLH-DSA."""
+    """Export options. `disclose` lists private steps or `STEP.output`, with commas. `archive` adds an SLH-DSA seal."""
 
     case: CaseWord
     disclose: Annotated[str, msgspec.Meta(max_length=1024)] = ""

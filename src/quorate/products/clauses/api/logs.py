@@ -24,7 +24,7 @@ HexDigest: TypeAlias = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 
 class TileName(Parameters, frozen=True):
-    """Such as `0/000`, `1/000.p/3` or `entries/x001/234`."""
+    """The path of a tile, such as `0/000`, `1/000.p/3` or `entries/x001/234`."""
 
     tile: Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
 

@@ -1,4 +1,4 @@
-"""The API plugin of clauses. The node handles anchors itself, and relays all else to its agent."""
+"""The API plugin for clauses. The node handles anchors itself, and relays all other requests to its agent."""
 
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -1,5 +1,5 @@
-"""The endpoints for witnesses. They need no account at the node: each statement is signed, and the agent takes it only
-from a witness of a cover that one of its clauses names."""
+"""The endpoints for witnesses, who need no account at the node. Each statement is signed, and the agent accepts it only
+from a witness that the cover contract of one of its clauses lists."""
 
 from __future__ import annotations
 

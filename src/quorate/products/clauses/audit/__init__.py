@@ -1,1 +1,1 @@
-"""The log of an agent, and what outsiders check with it: tiles, signed notes, the index, exports."""
+"""An agent's audit log, and the tools with which outsiders verify it: tiles, signed notes, the index and exports."""

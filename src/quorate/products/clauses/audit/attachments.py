@@ -1,7 +1,7 @@
-"""The files beside a log, each named by its SHA-256.
+"""The files that are stored with an audit log, each named by its SHA-256.
 
-A private file never leaves the agent unless its owner discloses it. A private value gets a salt, so that nobody can
-guess it from the name in the log. Salt and value are one file, so deleting that file deletes both.
+A private file never leaves the agent unless its owner discloses it. A private value is salted, so that no one can guess
+it from its name in the log. Salt and value are one file, so deleting that file deletes both.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _PUBLIC, _PRIVATE = "public", "private"
 
 
 def salted(salt: bytes, value: bytes) -> bytes:
-    """The file of a private value."""
+    """Return the file content for a private value: the salt followed by the value."""
     if len(salt) != SALT_BYTES:
         raise InvalidField(
             f"the salt (the random bytes that are hashed with a private file) has the wrong length of {len(salt)} "
@@ -36,10 +36,10 @@ class LogFiles:
     def __init__(self, folder: Folder) -> None:
         self._folder = folder
         self.fresh: set[FileName] = set()
-        """The files that were put since somebody cleared this set."""
+        """The files that were stored since the last retention sweep cleared this set."""
 
     def put(self, content: bytes, *, private: bool = False) -> FileName:
-        """Makes the file durable. Call it before the entry that names the file is saved."""
+        """Store a file durably. Call this before saving the entry that refers to it."""
         name = file_name(content)
         self.fresh.add(name)
         path = _path(_PRIVATE if private else _PUBLIC, name)
@@ -48,12 +48,12 @@ class LogFiles:
         return name
 
     def get(self, name: str) -> bytes | None:
-        """The file, public or private, or None. Raises BrokenLog if its content was changed."""
+        """Return a public or private file, or None. Raise BrokenLog if its content was changed."""
         content = self.public(name)
         return self._checked(_PRIVATE, name) if content is None else content
 
     def public(self, name: str) -> bytes | None:
-        """Like `get`, for outsiders: a private file looks like one that does not exist."""
+        """Like `get`, but for outsiders: a private file appears not to exist."""
         return self._checked(_PUBLIC, name)
 
     def has(self, name: str) -> bool:
@@ -63,7 +63,7 @@ class LogFiles:
         return self._folder.read(_path(_PRIVATE, name)) is not None
 
     def delete(self, name: str) -> None:
-        """Removes the file for good. Call it after the entry of the deletion is durable."""
+        """Remove a file permanently. Call this only after the entry that records the deletion is durable."""
         for part in (_PUBLIC, _PRIVATE):
             self._folder.remove(_path(part, name))
             self._folder.sync(part)

@@ -1,20 +1,21 @@
-"""Checks one case from its entries and files, and believes nothing that the office says. Auditors and witnesses use it.
+"""Verifies a case from its entries and files for auditors and witnesses, without trusting the agent's owner.
 
-    log        entry 0: the owner has signed the key of the log
-    clause     signed by enough of its authorities, and standing when the case started
-    takeover   a case that this one replaces had the same event, has failed, and has asked for no money
-    trigger    signed by a sender of the clause, of its region, in time, over the threshold; the id of the case
-    policy     asked again, with the texts that stood and the credentials that held
-    run        the receipt verifies, and names this case, step, program, proof and privacy
-    members    the policy allows those who were asked
-    input      made again from the sources that the clause names, and compared with the job
-    result     the output that won the vote; go_on is asked again
-    amount     worked out again; contract, receiver, event and trail
-    payment    approvals and transfer, from the receipts of the witnesses
-    end        follows from the entries
+The owner is called the *office*. Each of these checks is a *link*, and the first that fails ends the verification:
+    log        in entry 0, the owner has signed the key of the log
+    clause     enough of its authorities signed it, and it was in force when the case started
+    takeover   a case that this one replaces had the same event, failed, and requested no payment
+    trigger    a listed sender signed the event; its region, time, condition and the case's id are right
+    policy     the decision is the same when repeated with the policies and credentials of that time
+    run        the receipt is valid, and matches this case, step, program, proof method and privacy
+    members    the policy allows the providers that were assigned
+    input      the job's input equals the one rebuilt from the clause's sources
+    result     the output won the vote, and `go_on` gives the same answer again
+    amount     the recomputed amount, contract, receiver, event and trail match
+    payment    the witnesses' receipts prove the approvals and the transfer
+    end        the case's ending follows from its entries
 
-The first link that fails ends the check. A link that needs a private value is only *stated by the office*, unless that
-value is disclosed. A case that has not ended is checked as far as it has come.
+A link that needs an undisclosed private value is only *stated by the office*. An open case is checked up to its end so
+far.
 """
 
 from __future__ import annotations
@@ -38,9 +39,9 @@ from quorate.receipt.verify import Finding
 from quorate.texts.strict_parsers import time_text
 
 CHAIN_MAX = 16
-"""How many cases may have started one another."""
+"""The maximum length of a chain of cases in which each has started the next."""
 _ODD = (LookupError, TypeError, ValueError, AttributeError, ArithmeticError, RecursionError)
-"""What the office's files can cause in code that expects well-formed facts. No such fault may end a witness."""
+"""The exceptions that malformed records can cause. They are caught so that they cannot crash a witness."""
 UNSEEN = (
     "Unless the input of a sealed step is disclosed, the office (the agent's owner) could have given it any input, "
     "and any script."
@@ -53,10 +54,10 @@ WHOLE = (
 
 
 class CaseCheck(msgspec.Struct, frozen=True, kw_only=True):
-    """Show `line` first. The last link of an `invalid` case is the one that is broken. `end` is empty while the case is
-    open. `owed` is the payment that waits for approvals, and `is_owed_shown` says that its amount and every `go_on`
-    before it were worked out here. A reader must know from elsewhere that the `authorities` are the right ones: anybody
-    can sign a clause of their own. `files` says what each file is that the check has read."""
+    """The report on a case, with `line` as its summary. The last link of an `invalid` case is the broken one. `end` is
+    empty while the case is open. `owed` is the payment that awaits approvals, and `is_owed_shown` means that its amount
+    and every earlier `go_on` were recomputed here. The reader must confirm the `authorities` independently, because
+    anyone can sign a clause of their own. `files` describes each file that the check has read."""
 
     outcome: Finding
     line: str
@@ -87,8 +88,8 @@ def invalid(link: str, sentence: str, case: str = "", links: tuple[CaseLink, ...
 
 
 def check_case(records: CaseRecords, case: str) -> CaseCheck:
-    """The report on the case with this whole id. A bad case gives a report too, not an exception. Only errors of
-    `records.file` that are no QuorateError pass through."""
+    """Return the report on the case with this full id, even if the case is invalid. Only exceptions from `records.file`
+    that are not a QuorateError propagate."""
     story = Story(records, {})
     try:
         story.entries = {index: entry_of(records.entries[index]) for index in sorted(records.entries)}
@@ -115,7 +116,7 @@ def _walked(story: Story, case: str, until: int, depth: int) -> CaseWalk:
 
 
 def _after(story: Story, start: CaseStarted, index: int, depth: int) -> Event | None:
-    """The event that the earlier case gives. That case is checked too, because its results may decide the amount."""
+    """Verify the earlier case, whose results may decide the amount, and return the event that it produced."""
     story.link = "trigger"
     require(depth > 0, f"more than {CHAIN_MAX} cases have started one another")
     earlier = story.earlier()

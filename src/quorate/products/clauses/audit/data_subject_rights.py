@@ -1,8 +1,8 @@
-"""Consent, purpose, retention, deletion and access for one file of personal data. They make no claim about any law.
+"""Consent, purpose, retention, deletion and access for a file of personal data. No legal compliance is claimed.
 
 A consent is a credential that the person issues for the file. Its claim `purposes` lists the labels of the jobs that
-may use it, and its end is the end of retention. The person withdraws it by revoking it. The agent does not call these
-functions: whoever controls the data does. Nothing proves that another party has deleted its copy. It can only say so.
+may use the file, and retention ends when it expires or is revoked. The data controller calls these functions, not the
+agent. Another party can sign a statement that it has deleted its copy, but nothing proves that.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class Consents(NamedTuple):
 
 
 class DataUsed(msgspec.Struct, frozen=True):
-    """`entry` is a place in the log. `purpose` is empty if the question of the decision was deleted."""
+    """One use of the data. `entry` is its log index. `purpose` is empty if the decision's facts were deleted."""
 
     entry: int
     at_ms: int
@@ -107,7 +107,7 @@ class DataUsed(msgspec.Struct, frozen=True):
 
 
 class AccessExport(msgspec.Struct, frozen=True):
-    """`deleted` has the place of each entry that records the deletion of a copy. The log proves those entries."""
+    """The log's records about a person's files. `deleted` maps each deleted copy to the index of its entry."""
 
     copies: tuple[FileName, ...]
     uses: tuple[DataUsed, ...]
@@ -115,7 +115,7 @@ class AccessExport(msgspec.Struct, frozen=True):
 
 
 def copies_of(data: bytes, entries: Iterable[Entry], get: GetFile) -> list[FileName]:
-    """The names under which steps have read the data, and under which it is still kept."""
+    """Return the names of the stored copies of `data` that steps have read as input."""
     inputs = {(one.digest, one.salted) for entry in entries if isinstance(entry, StepSubmitted) for one in entry.inputs}
     kept = ((name, content, is_salted) for name, is_salted in inputs if (content := get(name)) is not None)
     return sorted(name for name, content, is_salted in kept if (unsalted(content) if is_salted else content) == data)
@@ -162,7 +162,7 @@ def word_of_deletion(holder: Identity, copy: FileName, at_ms: int) -> bytes:
 
 
 def said_deleted_ms(word: bytes, holder: str, copy: FileName) -> int:
-    """When `holder` says that it deleted the copy. Raises unless it has signed that. It may have lied."""
+    """Return when `holder` claims to have deleted the copy. Raise an error unless it has signed that claim."""
     text = read_signed(word, DELETION_TYPE, "word of deletion")
     require_signed(text, [holder], 1, name="word of deletion")
     said = typed(read_json(text.payload, "word of deletion"), _DeletionWord, "word of deletion")
