@@ -37,10 +37,10 @@ class JobPlaces:
         self._queue: list[tuple[int, int, str, asyncio.Future[None]]] = []
         self._numbers = itertools.count()
 
-    async def take(self, name: str, place_in_line: int) -> None:
+    async def take(self, name: str, priority: int) -> None:
         if name not in self._holders:
             turn = asyncio.get_running_loop().create_future()
-            heapq.heappush(self._queue, (place_in_line, next(self._numbers), name, turn))
+            heapq.heappush(self._queue, (priority, next(self._numbers), name, turn))
             self._hand_out()
             await turn
 
@@ -92,61 +92,61 @@ class StepWorkers:
         place = f"{case_id} {key}"
         pause_s = AGAIN_S
         prepared = dict[int, PreparedStep]()
-        lines: list[JobPlaces] = []
+        semaphores: list[JobPlaces] = []
         try:
             while key in self._tasks.get(case_id, ()):
                 case = self._cases.live[case_id]
                 run = case.run_of(key[1])
                 assert run is not None
-                await self._queue(lines := self._lines(run), place, case, run)
+                await self._queue(semaphores := self._list_semaphores(run), place, case, run)
                 await self._tools.journal.saved()
-                event = await self._tried(self._cases.live[case_id], run, prepared)
+                event = await self._try_stage(self._cases.live[case_id], run, prepared)
                 after = self._cases.apply(case_id, event).run_of(key[1]) if event else run
                 if after and (after.stage == run.stage or (after.stage == "judging" and after.waits_for)):
                     prepared.clear()
-                    _leave(() if after.stage in _WITH_JOB else lines, place)
+                    _leave(() if after.stage in _WITH_JOB else semaphores, place)
                     await asyncio.sleep(pause_s)
                     pause_s = min(2 * pause_s, AGAIN_S_MAX)
         finally:
-            _leave(lines, place)
+            _leave(semaphores, place)
 
-    def _lines(self, run: StepRun) -> list[JobPlaces]:
+    def _list_semaphores(self, run: StepRun) -> list[JobPlaces]:
         """Return the semaphores that a step needs. Calls of one contract are serialized, or one would conflict."""
         if run.step.contract:
             return [self._callers[run.step.contract], self.places]
         return [] if run.step.pays else [self.places]
 
-    async def _queue(self, lines: Sequence[JobPlaces], place: str, case: CaseState, run: StepRun) -> None:
-        for line in lines:
+    async def _queue(self, semaphores: Sequence[JobPlaces], place: str, case: CaseState, run: StepRun) -> None:
+        for semaphore in semaphores:
             if run.stage in _WITH_JOB:
-                line.hold(place)
+                semaphore.hold(place)
             else:
-                await line.take(place, rank(case))
+                await semaphore.take(place, rank(case))
 
-    async def _tried(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
+    async def _try_stage(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
         """Run a stage and handle its errors, so that no case can stop the agent. Return None to retry."""
         try:
-            return await self._done(case, run, prepared)
-        except (WorldError, TooFast) as fault:
+            return await self._run_stage(case, run, prepared)
+        except (WorldError, TooFast) as error:
             # Once submission has begun the job may exist, so retry instead of holding the step.
-            said = fault.message if isinstance(fault, TooFast) else UNREACHED
-            return None if run.stage in _WITH_JOB else StepHeld(run.step.name, said)
-        except QuorateError as fault:
+            message = error.message if isinstance(error, TooFast) else UNREACHED
+            return None if run.stage in _WITH_JOB else StepHeld(run.step.name, message)
+        except QuorateError as error:
             if run.stage in ("judging", "starting", "asking"):
-                said = str(fault)[:500]
-                is_denial = isinstance(fault, PolicyRefused | BadCredential | RevokedCredential)
-                return StepGivenUp(run.step.name, "denied" if is_denial else "failed", said)
-            log.warning("case %s, step %s: %s", case.id[:16], run.step.name, fault)
+                message = str(error)[:500]
+                is_denial = isinstance(error, PolicyRefused | BadCredential | RevokedCredential)
+                return StepGivenUp(run.step.name, "denied" if is_denial else "failed", message)
+            log.warning("case %s, step %s: %s", case.id[:16], run.step.name, error)
         except Exception:
             log.exception("case %s, step %s", case.id[:16], run.step.name)
         return None
 
-    async def _done(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
+    async def _run_stage(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent | None:
         match run.stage:
             case "judging" if run.step.pays:
                 return await self._judge.judge(case, run, None)
             case "judging" | "starting":
-                return await self._started(case, run, prepared)
+                return await self._start_job(case, run, prepared)
             case "asking":
                 return await self._payer.ask(case, run)
             case "owed":
@@ -155,7 +155,7 @@ class StepWorkers:
                 await self._tools.client.cancel(run.job)
         return await self._jobs.vote(case, run)
 
-    async def _started(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent:
+    async def _start_job(self, case: CaseState, run: StepRun, prepared: dict[int, PreparedStep]) -> CaseEvent:
         """Run the stage `judging` or `starting`. `prepared` has the job only if it was judged just now."""
         if run.stage == "judging":
             prepared[run.tries] = made = await self._jobs.prepared(case, run)
@@ -166,6 +166,6 @@ class StepWorkers:
         return await self._jobs.submit(case, run, made)
 
 
-def _leave(lines: Sequence[JobPlaces], place: str) -> None:
-    for line in lines:
-        line.leave(place)
+def _leave(semaphores: Sequence[JobPlaces], place: str) -> None:
+    for semaphore in semaphores:
+        semaphore.leave(place)

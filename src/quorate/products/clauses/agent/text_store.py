@@ -63,7 +63,7 @@ class TextStore:
         self.newest: dict[tuple[TextKind, str], KeptText] = {}
         self._clauses: dict[FileName, Clause] = {}
         for _, row in tools.store.scan(TEXTS):
-            self._note(msgspec.msgpack.decode(row, type=KeptText))
+            self._add_to_index(msgspec.msgpack.decode(row, type=KeptText))
 
     def state_of(self, text: KeptText) -> TextState:
         if text.is_withdrawn:
@@ -119,7 +119,7 @@ class TextStore:
                 f"{known.id} was withdrawn, and cannot be published again", field="version", fix="sign a higher version"
             )
         sealed = self._keep_files(read_clause(signed.payload), files, known)
-        self._keep(text := msgspec.structs.replace(known or self._logged(signed, facts), sealed=sealed))
+        self._keep(text := msgspec.structs.replace(known or self._log_text(signed, facts), sealed=sealed))
         await self._tools.journal.saved()
         return text
 
@@ -133,14 +133,14 @@ class TextStore:
             facts = TextFacts("policy", content.name, content.version, authorities, signers)
             if isinstance(content, EmergencyOrder):
                 facts = facts._replace(kind="order", until_ms=content.until_ms)
-            self._keep(self._logged(signed, facts))
+            self._keep(self._log_text(signed, facts))
             await self._tools.journal.saved()
         return self.by_digest[signed.digest]
 
-    def _logged(self, signed: SignedText, facts: TextFacts) -> KeptText:
+    def _log_text(self, signed: SignedText, facts: TextFacts) -> KeptText:
         envelope = self._tools.files.put(signed.to_bytes())
-        self._note(text := KeptText(facts, signed.digest, envelope, signed.payload, self._tools.now_ms()))
-        self._tools.journal.add([self._published(text)])
+        self._add_to_index(text := KeptText(facts, signed.digest, envelope, signed.payload, self._tools.now_ms()))
+        self._tools.journal.add([self._build_entry(text)])
         return text
 
     async def withdraw(self, kind: TextKind, name: str) -> KeptText:
@@ -184,7 +184,7 @@ class TextStore:
                 sealed[path] = files.put(salted(self._tools.draw(SALT_BYTES), given[path]), private=True)
         return sealed
 
-    def _published(self, text: KeptText) -> TextPublished:
+    def _build_entry(self, text: KeptText) -> TextPublished:
         return TextPublished(
             at_ms=text.published_ms,
             labels=self._labels(text),
@@ -199,19 +199,19 @@ class TextStore:
         return self.clause(text.digest).labels() if text.facts.kind == "clause" else NO_LABELS
 
     def _keep(self, text: KeptText) -> None:
-        self._note(text)
+        self._add_to_index(text)
         self._tools.journal.add(rows=[Row(TEXTS, text.digest.encode(), msgspec.msgpack.encode(text))])
 
-    def _note(self, text: KeptText) -> None:
+    def _add_to_index(self, text: KeptText) -> None:
         key, self.by_digest[text.digest] = (text.facts.kind, text.facts.name), text
         if key not in self.newest or self.newest[key].facts.version <= text.facts.version:
             self.newest[key] = text
 
 
 def _require_named(given: Mapping[str, bytes], paths: tuple[str, ...]) -> None:
-    if odd := set(given) - set(paths):
+    if unlisted := set(given) - set(paths):
         raise BadText(
             "this file was uploaded, but the signed document does not list it",
-            field=min(odd)[:128],
+            field=min(unlisted)[:128],
             fix="omit the file",
         )

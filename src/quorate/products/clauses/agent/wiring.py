@@ -86,8 +86,8 @@ class Agent:
                 self.intake.forget_next_runs()
             try:
                 self.intake.start_due()
-            except WorldError as fault:
-                log.warning("a scheduled run is delayed: %s", fault)
+            except WorldError as error:
+                log.warning("a scheduled run is delayed: %s", error)
             self.cases.tick()
             await asyncio.sleep(TICK_S)
 

@@ -50,11 +50,11 @@ class WitnessRequests(WitnessHandler):
     async def cosign(self, envelope: bytes) -> Heard:
         """Store a witness's newest cosignature. It gets no log entry, which would itself need a cosignature."""
         log = self._log_writer.log
-        witness, said = witness_statements.opened_testimony(envelope, witness_statements.Cosigning, log.key)
+        witness, statement = witness_statements.opened_testimony(envelope, witness_statements.Cosigning, log.key)
         if witness not in self._notes and not await self._is_witness_of_any(witness):
-            raise _stranger(witness, "any clause of this agent")
-        head = checked_head(said.note.encode(), log.key)
-        if cosigned_at_s(said.note.encode(), said.key) is None:
+            raise _not_a_witness(witness, "any clause of this agent")
+        head = checked_head(statement.note.encode(), log.key)
+        if cosigned_at_s(statement.note.encode(), statement.key) is None:
             raise BadSignature(
                 "the audit log checkpoint that the witness sent has no cosignature by the given key", field="note"
             )
@@ -62,25 +62,25 @@ class WitnessRequests(WitnessHandler):
             raise LogForked("the witness has cosigned a different history of this log than the agent has", field="note")
         if witness in self._notes and self._notes[witness].size >= head.size:
             return Heard(is_new=False)
-        self._notes[witness] = note = CosignedNote(witness, said.key, head.size, said.note, envelope)
+        self._notes[witness] = note = CosignedNote(witness, statement.key, head.size, statement.note, envelope)
         await self._tools.journal.record(rows=[Row(COSIGNED, witness.encode(), msgspec.msgpack.encode(note))])
         return Heard(is_new=True)
 
     async def take_objection(self, envelope: bytes) -> Heard:
-        witness, said, terms, case = await self._heard(envelope, witness_statements.Objection)
-        self._text_store.clause(case.start.clause).step(said.step)
-        if case.ended_ms or case.is_waiting or case.attempt != said.attempt or witness in case.objectors:
+        witness, statement, terms, case = await self._open_statement(envelope, witness_statements.Objection)
+        self._text_store.clause(case.start.clause).step(statement.step)
+        if case.ended_ms or case.is_waiting or case.attempt != statement.attempt or witness in case.objectors:
             return Heard(is_new=False)
-        heading, file = case.heading(said.step, self._tools.now_ms()), self._tools.files.put(envelope)
-        entry = StepObjected(**heading, witness=witness, rule=said.rule, envelope=file)
+        heading, file = case.heading(statement.step, self._tools.now_ms()), self._tools.files.put(envelope)
+        entry = StepObjected(**heading, witness=witness, rule=statement.rule, envelope=file)
         self._cases.apply(case.id, Objected(entry, terms.objections_needed))
         await self._tools.journal.saved()
         return Heard(is_new=True)
 
     async def disclose(self, envelope: bytes) -> bytes:
         """Send a witness the private files behind a payment, only while it is owed and as far as the clause allows."""
-        _, said, _, case = await self._heard(envelope, witness_statements.DisclosureWish)
-        if _owed(case, said) is None:
+        _, statement, _, case = await self._open_statement(envelope, witness_statements.DisclosureWish)
+        if _find_owed_run(case, statement) is None:
             raise NotFinished(
                 "a witness sent a request about a payment, but this step owes no payment at present",
                 field="case",
@@ -90,7 +90,9 @@ class WitnessRequests(WitnessHandler):
         if None in files:
             raise Gone("the agent no longer stores a private file of this case", field="case")
         draw = self._tools.client.proposer.draw
-        return seal_to(said.seal_key, msgspec.msgpack.encode(files), witness_statements.disclosure_context(said), draw)
+        return seal_to(
+            statement.seal_key, msgspec.msgpack.encode(files), witness_statements.disclosure_context(statement), draw
+        )
 
     def _private_files(self, case: CaseState) -> set[str]:
         clause = self._text_store.clause(case.start.clause)
@@ -104,22 +106,24 @@ class WitnessRequests(WitnessHandler):
         return names
 
     async def take_approval(self, envelope: bytes) -> Heard:
-        witness, said, _, case = await self._heard(envelope, witness_statements.Approving)
-        if (run := _owed(case, said)) is None:
-            return Heard(await self._payer.take_late(case, said.attempt, witness, decode(said.receipt, Receipt)))
+        witness, statement, _, case = await self._open_statement(envelope, witness_statements.Approving)
+        if (run := _find_owed_run(case, statement)) is None:
+            return Heard(
+                await self._payer.take_late(case, statement.attempt, witness, decode(statement.receipt, Receipt))
+            )
         if witness in run.approvers:
             return Heard(is_new=False)
-        await self._payer.take(case, run, witness, decode(said.receipt, Receipt))
+        await self._payer.take(case, run, witness, decode(statement.receipt, Receipt))
         return Heard(is_new=True)
 
-    async def _heard(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, CaseState]:
+    async def _open_statement(self, envelope: bytes, kind: type[_Said]) -> tuple[str, _Said, CoverTerms, CaseState]:
         """Verify a statement, and return it with the up-to-date case. Raise NotAllowed unless a witness signed it."""
-        witness, said = witness_statements.opened_testimony(envelope, kind, self._log_writer.log.key)
-        clause = self._text_store.clause(self._cases.named(said.case).start.clause)
+        witness, statement = witness_statements.opened_testimony(envelope, kind, self._log_writer.log.key)
+        clause = self._text_store.clause(self._cases.named(statement.case).start.clause)
         terms = await self._terms(clause)
         if terms is None or terms.seat_of(account_of(witness)) is None:
-            raise _stranger(witness, clause.id)
-        return witness, said, terms, self._cases.named(said.case)
+            raise _not_a_witness(witness, clause.id)
+        return witness, statement, terms, self._cases.named(statement.case)
 
     async def _is_witness_of_any(self, witness: str) -> bool:
         digests = {case.start.clause for case in self._cases.live.values()}
@@ -135,12 +139,12 @@ class WitnessRequests(WitnessHandler):
             return None
 
 
-def _owed(case: CaseState, said: witness_statements.AboutStep) -> StepRun | None:
-    run = case.run_of(said.step)
-    return run if run and run.stage == "owed" and case.attempt == said.attempt else None
+def _find_owed_run(case: CaseState, statement: witness_statements.AboutStep) -> StepRun | None:
+    run = case.run_of(statement.step)
+    return run if run and run.stage == "owed" and case.attempt == statement.attempt else None
 
 
-def _stranger(witness: str, of: str) -> NotAllowed:
+def _not_a_witness(witness: str, of: str) -> NotAllowed:
     return NotAllowed(
         f"{witness} is not a witness of {of}",
         field="signer",

@@ -71,10 +71,10 @@ async def answer_relayed(handlers: Handlers, reader: asyncio.StreamReader, write
             returned = _Returned(b"", _raw(await _answer(handlers, await read_message(reader))))
         except asyncio.IncompleteReadError:
             raise
-        except Exception as fault:
-            if not isinstance(fault, QuorateError):
+        except Exception as error:
+            if not isinstance(error, QuorateError):
                 log.exception("an endpoint failed")
-            returned = _Returned(msgspec.json.encode(problem_of(fault)), _raw(None))
+            returned = _Returned(msgspec.json.encode(problem_of(error)), _raw(None))
         await write_message(writer, returned)
 
 

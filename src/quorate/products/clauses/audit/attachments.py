@@ -50,11 +50,11 @@ class LogFiles:
     def get(self, name: str) -> bytes | None:
         """Return a public or private file, or None. Raise BrokenLog if its content was changed."""
         content = self.public(name)
-        return self._checked(_PRIVATE, name) if content is None else content
+        return self._read_verified(_PRIVATE, name) if content is None else content
 
     def public(self, name: str) -> bytes | None:
         """Like `get`, but for outsiders: a private file appears not to exist."""
-        return self._checked(_PUBLIC, name)
+        return self._read_verified(_PUBLIC, name)
 
     def has(self, name: str) -> bool:
         return any(self._folder.read(_path(part, name)) is not None for part in (_PUBLIC, _PRIVATE))
@@ -71,7 +71,7 @@ class LogFiles:
     def names(self) -> set[FileName]:
         return {*self._folder.names(_PUBLIC), *self._folder.names(_PRIVATE)}
 
-    def _checked(self, part: str, name: str) -> bytes | None:
+    def _read_verified(self, part: str, name: str) -> bytes | None:
         content = self._folder.read(_path(part, name))
         if content is not None and file_name(content) != name:
             raise BrokenLog(

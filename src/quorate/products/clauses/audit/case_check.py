@@ -40,7 +40,7 @@ from quorate.texts.strict_parsers import time_text
 
 CHAIN_MAX = 16
 """The maximum length of a chain of cases in which each has started the next."""
-_ODD = (LookupError, TypeError, ValueError, AttributeError, ArithmeticError, RecursionError)
+_MALFORMED_ERRORS = (LookupError, TypeError, ValueError, AttributeError, ArithmeticError, RecursionError)
 """The exceptions that malformed records can cause. They are caught so that they cannot crash a witness."""
 UNSEEN = (
     "Unless the input of a sealed step is disclosed, the office (the agent's owner) could have given it any input, "
@@ -94,20 +94,20 @@ def check_case(records: CaseRecords, case: str) -> CaseCheck:
     try:
         story.entries = {index: entry_of(records.entries[index]) for index in sorted(records.entries)}
         check_owner(story)
-        return _report(story, _walked(story, case, max(story.entries) + 1, CHAIN_MAX), case)
-    except (StepFailed, QuorateError) as fault:
-        return invalid(story.link, str(fault), case, tuple(story.links))
-    except _ODD as fault:
-        return invalid(story.link, f"the records cannot be parsed: {fault!r}", case, tuple(story.links))
+        return _report(story, _walk_case(story, case, max(story.entries) + 1, CHAIN_MAX), case)
+    except (StepFailed, QuorateError) as error:
+        return invalid(story.link, str(error), case, tuple(story.links))
+    except _MALFORMED_ERRORS as error:
+        return invalid(story.link, f"the records cannot be parsed: {error!r}", case, tuple(story.links))
 
 
-def _walked(story: Story, case: str, until: int, depth: int) -> CaseWalk:
+def _walk_case(story: Story, case: str, until: int, depth: int) -> CaseWalk:
     own = [(at, entry) for at, entry in story.entries.items() if at < until and getattr(entry, "case", "") == case]
     story.link = "case"
     if not own or not isinstance(start := own[0][1], CaseStarted) or start.attempt != 1:
         raise StepFailed(f"no entry starts the case {case[:16]}")
     check_clause(story, own[0][0], start)
-    after = _after(story, start, own[0][0], depth) if story.clause.on.kind == "after" else None
+    after = _check_earlier_case(story, start, own[0][0], depth) if story.clause.on.kind == "after" else None
     check_trigger(story, start, after)
     walk = CaseWalk(story, own[0][0])
     for index, entry in own[1:]:
@@ -115,13 +115,13 @@ def _walked(story: Story, case: str, until: int, depth: int) -> CaseWalk:
     return walk
 
 
-def _after(story: Story, start: CaseStarted, index: int, depth: int) -> Event | None:
+def _check_earlier_case(story: Story, start: CaseStarted, index: int, depth: int) -> Event | None:
     """Verify the earlier case, whose results may decide the amount, and return the event that it produced."""
     story.link = "trigger"
     require(depth > 0, f"more than {CHAIN_MAX} cases have started one another")
     earlier = story.earlier()
     try:
-        end = _walked(earlier, start.event_id, index, depth - 1).attempt.end
+        end = _walk_case(earlier, start.event_id, index, depth - 1).attempt.end
     finally:
         story.link = f"earlier case: {earlier.link}"
     stated = sum(link.standing != "shown" for link in earlier.links)
@@ -156,13 +156,13 @@ def _report(story: Story, walk: CaseWalk, case: str) -> CaseCheck:
         is_owed_shown=is_owed and now.is_amount_shown and not now.unasked,
         receipts=len(story.receipts),
         links=tuple(story.links),
-        trust=_trust(story, walk),
+        trust=_list_assumptions(story, walk),
         files=story.files,
         dids=tuple(sorted(story.resolved)),
     )
 
 
-def _trust(story: Story, walk: CaseWalk) -> tuple[str, ...]:
+def _list_assumptions(story: Story, walk: CaseWalk) -> tuple[str, ...]:
     clause, stated = story.clause, [link.name for link in story.links if link.standing != "shown"]
 
     def named(dids: Iterable[str]) -> str:

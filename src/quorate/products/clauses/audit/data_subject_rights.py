@@ -145,7 +145,7 @@ def access_export(copies: Sequence[FileName], entries: Iterable[Entry], get: Get
     return AccessExport(tuple(copies), tuple(uses), deleted)
 
 
-class _DeletionWord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class _DeletionStatement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     deleted: FileName
     at_ms: int
 
@@ -158,18 +158,18 @@ def word_of_deletion(holder: Identity, copy: FileName, at_ms: int) -> bytes:
         copy: The name of the copy.
         at_ms: The time of the deletion, in milliseconds since 1970.
     """
-    return sign(DELETION_TYPE, json_bytes(_DeletionWord(copy, at_ms)), holder).to_bytes()
+    return sign(DELETION_TYPE, json_bytes(_DeletionStatement(copy, at_ms)), holder).to_bytes()
 
 
 def said_deleted_ms(word: bytes, holder: str, copy: FileName) -> int:
     """Return when `holder` claims to have deleted the copy. Raise an error unless it has signed that claim."""
     text = read_signed(word, DELETION_TYPE, "word of deletion")
     require_signed(text, [holder], 1, name="word of deletion")
-    said = typed(read_json(text.payload, "word of deletion"), _DeletionWord, "word of deletion")
-    if said.deleted != copy:
+    statement = typed(read_json(text.payload, "word of deletion"), _DeletionStatement, "word of deletion")
+    if statement.deleted != copy:
         raise BadText(
-            f"the deletion statement is about a different file, {said.deleted[:12]}",
+            f"the deletion statement is about a different file, {statement.deleted[:12]}",
             field="word of deletion",
             limit=copy[:12],
         )
-    return said.at_ms
+    return statement.at_ms
