@@ -1,4 +1,4 @@
-"""The address of a member that joined without `--listen`: one address of this machine, and never all of them."""
+"""Chooses the listen address of a member that joined without `--listen`: one local address, never the wildcard."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.node.listen_addresses import LOOPBACK, bound, host_towards, is_loopback, kept_or_free
 
 PROVIDER_PORTS = range(7720, 7730)
-"""A provider takes the first of these that is free, so that a firewall can be opened before it joins."""
+"""A provider takes the first free port of these, so that its firewall can be opened before it joins."""
 CONNECT_S = 2.0
 PEERS_TRIED_MAX = 4
 _claims: dict[str, socket.socket] = {}
@@ -31,15 +31,11 @@ def choose_first_address(config: NodeConfig) -> str:
 
 
 def choose_address(config: NodeConfig) -> str:
-    """Return the address for the next start: the last one, if possible.
+    """Return the address for the next start, preferring the last one.
 
-    The node moves to another address of this machine only if a member responds there. A route alone is not enough:
-    while a VPN is down, the default route leads to a network that the node was never meant to listen on.
-    A requester that has no such address gets an empty one: it starts with outgoing connections only, and connects as
-    soon as its network can be reached.
-
-    Raises:
-        WorldError: Any other node has no such address. systemd then retries.
+    The node moves to another local address only if a member responds there. A route alone is not enough: while a VPN is
+    down, the default route leads to a network that the node was never meant to listen on. Without a working address, a
+    requester gets an empty string and only connects outwards. Any other node raises WorldError, and systemd retries.
     """
     last = _parse_last(config)
     kept = last.host if last and not last.is_wildcard and _is_own(last.host) else ""
@@ -57,13 +53,13 @@ def choose_address(config: NodeConfig) -> str:
 
 
 class AddressFollower:
-    """Chooses again while a node runs, because a laptop may wake up in another network."""
+    """Chooses the address again while a node runs, because a laptop may wake up in another network."""
 
     def __init__(self, config: NodeConfig) -> None:
         self._config = config
 
     def choose(self) -> str:
-        """Return the last address if the machine has it, else one from which a member responds, else an empty one."""
+        """Return the last address if it is still local, else an address that reaches a member, else an empty string."""
         last = _parse_last(self._config)
         if last and _is_own(last.host):
             return self._config.listen
@@ -71,11 +67,11 @@ class AddressFollower:
             return ""
         try:
             listen = _choose_port(self._config, host, last.port if last else None)
-        except (OSError, QuorateError):  # this address has gone too
+        except (OSError, QuorateError):  # the new address has disappeared too
             return ""
         self._config = msgspec.structs.replace(self._config, listen=listen)
         path = self._config.folder / "config.json"
-        # The file is read again to keep its owner's edits. If that fails, only `node status` shows the old address.
+        # Reload the file to keep its owner's edits. If this fails, `node status` merely shows the old address.
         with contextlib.suppress(QuorateError):
             if (saved := load_config(path)).listen_is_chosen:
                 encoded = msgspec.json.encode(msgspec.structs.replace(saved, listen=listen))
@@ -84,8 +80,8 @@ class AddressFollower:
 
 
 def has_fixed_port(config: NodeConfig, host: str) -> bool:
-    """Return whether the node prefers `PROVIDER_PORTS`. A rehearsal, with further home directories on a loopback
-    address, has no firewall to pass, and must not take the ports of other rehearsals while their nodes restart."""
+    """Return whether the node prefers `PROVIDER_PORTS`. A local test network (a non-default home on a loopback address)
+    has no firewall to pass, and must not take the ports of other test networks while their nodes restart."""
     is_rehearsal = is_loopback(str(NodeAddress(host, 1))) and Path(config.home) != Path(default_home_path())
     return "provider" in config.roles and not is_rehearsal
 
@@ -121,10 +117,10 @@ def _choose_port(config: NodeConfig, host: str, last_port: int | None) -> str:
 
 
 def _claim(home: str, address: NodeAddress) -> bool:
-    """Return whether `address` is free, and keep other home directories from choosing it until this command exits.
+    """Return whether `address` is available, and keep other homes from choosing it until this command exits.
 
-    Seconds pass before the node listens, and another home may join meanwhile. A second name says whose claim it is,
-    because systemd starts the node while the command that joined is still running.
+    Seconds pass before the node listens, and another home may join meanwhile. A second lock records which home has the
+    claim, because systemd starts that home's node while the join command is still running.
     """
     try:
         bound(address).close()
@@ -140,8 +136,8 @@ def _claim(home: str, address: NodeAddress) -> bool:
 
 
 def _take_name(name: str) -> bool:
-    """Return False if a process already holds `name`. It is that of an abstract Unix socket: like a port, it belongs
-    to the network namespace, and ends with its process."""
+    """Take the lock `name`, or return False if a process already holds it. The lock is an abstract Unix socket: like a
+    port, it belongs to the network namespace, and is released when its process exits."""
     claim = socket.socket(socket.AF_UNIX)
     try:
         claim.bind(f"\0quorate-port-{name}")

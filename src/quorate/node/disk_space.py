@@ -1,9 +1,8 @@
-"""Lets a node survive a full disk. While there is little room, the node takes no new work. If a save does not fit, the
-node waits until there is room.
+"""Lets a node survive a full disk. While space is low, the node accepts no new work.
 
-A turn has already changed the node's memory when its save fails. If the node went on, others would learn states that a
-crash could undo. If it ended, promised work would be lost. So it repeats the save until there is room. Meanwhile it
-takes no turns, but still sends signs of life.
+When a save fails, its turn (one iteration of the node's loop) has already changed the node's memory. If the node went
+on, peers would learn states that a crash could undo. If it exited, promised work would be lost. So it retries the save
+until there is room. Meanwhile it runs no turns, but still sends heartbeats.
 """
 
 from __future__ import annotations
@@ -35,8 +34,8 @@ class Saving:
 
 
 class Disk:
-    """Saves the rows and blobs of turns. `lacking` says why there is too little room for new work, or returns an empty
-    text. `changed` is called when the node stops taking new work, and when it starts again."""
+    """Saves the rows and blobs of turns. `lacking` returns the reason why there is too little space for new work, or an
+    empty string; `lack` is the latest reason. `changed` is called when the node stops or resumes accepting work."""
 
     def __init__(self, store: Store, blobs: Blobs, lacking: Callable[[], str], changed: Callable[[], None]) -> None:
         self._store = store
@@ -53,11 +52,11 @@ class Disk:
 
     @property
     def is_stuck(self) -> bool:
-        """Whether a save waits for room."""
+        """Whether a save is waiting for disk space."""
         return bool(self._full)
 
     def poll(self) -> None:
-        """Checks whether there is room. Nodes call this every second."""
+        """Update `lack` from the current free space. The node calls this every second."""
         lack = self._full or self._lacking()
         before, self.lack = self.lack, lack
         if bool(lack) != bool(before):
@@ -70,20 +69,19 @@ class Disk:
             self._changed()
 
     def require_room(self) -> None:
-        """Raises DiskFull while the node takes no new work."""
+        """Raise DiskFull if there is too little space for new work."""
         if self.lack:
             raise DiskFull(self.lack, field="disk", fix="free some space on the machine of this node, then try again")
 
     async def save(self, rows: Rows, blobs: Sequence[bytes], removed: Sequence[Digest] = ()) -> None:
-        """Returns when this save and all earlier ones are on disk. Waits as long as the disk is full. Raises all other
-        errors of the store."""
+        """Return once this save and all earlier saves are on disk. Wait while the disk is full; raise other errors."""
         earlier, done = self._last, asyncio.get_running_loop().create_future()
         self._last = done
         mine = Saving(rows, blobs, removed)
         could_overtake = any(map(self._has_steps, self._under_way))
         self._under_way.append(mine)
         if could_overtake and earlier:
-            await earlier  # or the older rows would replace the newer ones
+            await earlier  # otherwise the older rows could overwrite the newer rows
         try:
             if not mine.is_done:
                 await self._attempt(mine)
@@ -107,8 +105,7 @@ class Disk:
         self.poll()
 
     async def _try_all(self) -> None:
-        """Tries all waiting saves together. If a later save has already succeeded alone, older rows do not replace its
-        rows."""
+        """Retry all waiting saves as one, without the rows that a later, successful save has already overwritten."""
         rows: dict[tuple[str, bytes], bytes | None] = {}
         for one in self._under_way:
             rows |= one.rows
@@ -125,9 +122,9 @@ class Disk:
         self._full = ""
 
     async def _attempt(self, saving: Saving) -> None:
-        """Saves blobs before the rows that name them, so that a crash does not leave a row without its blob. Files
-        come first. Small blobs go into the store together with the rows and share their sync, unless the disk is nearly
-        full: then they come first too. For a disk that fills unnoticed, see docs/security/jobs.md."""
+        """Save blobs before the rows that refer to them, so that a crash leaves no row without its blob. Small blobs
+        are instead written together with the rows and share their sync, unless the disk is nearly full. For a disk that
+        fills unnoticed, see docs/security/jobs.md."""
         self._attempts += 1
         try:
             if saving.removed:
@@ -142,7 +139,7 @@ class Disk:
             self._attempts -= 1
 
     def _has_steps(self, saving: Saving) -> bool:
-        """Whether the rows of a save wait for its blobs, or may have to wait for room."""
+        """Return whether the rows of a save must wait for its blobs, or may have to wait for disk space."""
         return bool(self.lack or saving.removed) or any(len(data) > self._blobs.row_bytes_max for data in saving.blobs)
 
     async def _save_blobs(self, blobs: Sequence[bytes]) -> None:

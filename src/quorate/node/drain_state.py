@@ -1,10 +1,9 @@
-"""The drain state: whether a node takes new work. Its owner may drain it or let it leave, and after a restore it
-recovers first.
+"""The drain state: whether a node accepts new work. Its owner may drain it or make it leave the network.
 
     serving ◀──resume / drain──▶ drained ──leave──▶ left ──resume──▶ serving
-    a store from a backup: recovering, until the ledger has nothing open for this node; then as its owner wished
 
-A node that does not serve asks the ledger what it is still bound to, and its roles end that (docs/adr/networks.md).
+A node that was restored from a backup is `recovering` until the ledger has nothing open for it. A node that is not
+serving asks the ledger for its open obligations, and its roles close them (docs/adr/networks.md).
 """
 
 from __future__ import annotations
@@ -31,9 +30,9 @@ log = logging.getLogger("quorate.node")
 
 ServiceWish = Literal["serving", "drained", "left"]
 RESTORED = Row("service", b"restored", b"yes")
-"""Marks a store that may lack a part of what its node has done."""
+"""Marks a restored store, which may lack the node's latest actions."""
 OLD_ACCESS = Row("service", b"old access", b"yes")
-"""Marks a store whose roles, tokens and grants may have been taken away since."""
+"""Marks a restored store, whose user roles, tokens and grants may have been revoked since the backup."""
 BACKUP_MARKS = (RESTORED, OLD_ACCESS)
 _WISH = ("service", b"wish")
 _WISHES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
@@ -51,7 +50,7 @@ _REFUSALS = {
 
 
 class ServedNode(RequestingNode, Protocol):
-    """What `DrainState` needs of its node."""
+    """The part of a node that `DrainState` uses."""
 
     network: Digest
     roles: list[Role]
@@ -66,7 +65,7 @@ class ServedNode(RequestingNode, Protocol):
 
 
 class DrainState:
-    """`wish` is what the owner asked for last. It is saved, so it holds after a restart."""
+    """A node's drain state. `wish` is the state that the owner last requested; it is saved across restarts."""
 
     def __init__(self, node: ServedNode, store: Store, chain: Chain, entropy: Entropy) -> None:
         self._chain = chain
@@ -94,7 +93,7 @@ class DrainState:
             self._node.spawn(self._wind_up())
 
     async def change(self, wish: ServiceWish) -> None:
-        """Returns when the wish is on disk."""
+        """Set the requested state, and return once it is on disk."""
         await in_turn(self._node.put, partial(self._change, wish))
 
     def _change(self, wish: ServiceWish, turn: Turn) -> None:
@@ -116,7 +115,7 @@ class DrainState:
             role.on_drain_state_changed(turn)
 
     async def _wind_up(self) -> None:
-        """Asks until nothing is left. Each answer lets the roles act."""
+        """Poll the ledger until no obligations are left. `answered` passes each response to the roles."""
         while not self.takes_work:
             with contextlib.suppress(NoNetwork):
                 if _is_nothing(await self.obligations()):
@@ -130,7 +129,7 @@ class DrainState:
         self._notify_roles(turn)
 
     async def obligations(self) -> Obligations:
-        """What the ledger says after this call. Raises NoNetwork if it does not answer."""
+        """Fetch this node's current obligations from the ledger. Raise NoNetwork if it does not respond."""
         ask = AskObligations(network=self._node.network, nonce=self._entropy.draw(32))
         message = Outgoing(self._chain.address, ask)
         if found := await self._requests.ask_ledger(self._chain, message, ask.nonce, ANSWER_S, after_save=True):
@@ -145,7 +144,8 @@ class DrainState:
         if not self.takes_work:
             for role in self._node.roles:
                 role.wind_up(found, turn)
-        if self.is_recovering and _is_nothing(found):  # whoever has asked, so a node that has left has also recovered
+        # any request's response can end the recovery, including that of a node that is leaving
+        if self.is_recovering and _is_nothing(found):
             self._recovered(turn)
 
 

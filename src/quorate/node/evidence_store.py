@@ -1,4 +1,4 @@
-"""Keeps the stamps and keys that saved states need. A restarted node can then verify the statements that they quote."""
+"""Stores batch signatures (stamps) and keys, so that a restarted node can verify the statements in its saved states."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ REMEMBERED_MAX = 2_000
 
 
 class EvidenceStore:
-    """The stamps and keys of one node. New ones are written with the next save and never cause one."""
+    """The stamps and keys of one node. New ones are written with the next save, but never trigger a save."""
 
     def __init__(self, expiry_index: ExpiryIndex, pinned: Iterable[KeyBundle]) -> None:
         self._expiry_index = expiry_index
@@ -28,8 +28,8 @@ class EvidenceStore:
         self._kept_hours: dict[Digest, int] = {}
 
     def keep(self, statements: Iterable[Signed]) -> None:
-        """Saves the stamps and signers' keys of statements that a saved state quotes. They stay for the usual days of
-        the expiry index, and longer only if somebody names their `things`."""
+        """Store the stamps and signers' keys of statements that a saved state quotes. They expire after the expiry
+        index's usual period, unless a caller retains the rows that `things` returns."""
         hour = self._expiry_index.hour()
         for statement in statements:
             if self._kept_hours.get(statement.stamp) == hour:
@@ -44,7 +44,7 @@ class EvidenceStore:
             self._expiry_index.use(self.things((statement,)), self._expiry_index.usual_days)
 
     def things(self, statements: Iterable[Signed]) -> Iterator[Thing]:
-        """The rows without which these statements cannot be verified."""
+        """Yield the rows that are needed to verify these statements."""
         for statement in statements:
             yield "stamp", statement.stamp
             if not self.directory.is_pinned(statement.signer):

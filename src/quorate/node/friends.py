@@ -1,4 +1,4 @@
-"""Keeps the friends of a node on its disk, and their debts. `market/friends.py` has the rules."""
+"""Stores a node's friends and their debts, and exchanges tabs (debt notices). `market/friends.py` has the rules."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ CREDITORS_MAX = 256
 
 
 class Friends:
-    """Get it with `node.part`. `under_way` says what the running jobs of each node on credit can still cost."""
+    """A node's friends; get it with `node.part`. `under_way` returns what each debtor's running jobs can still cost."""
 
     def __init__(self, node: Node) -> None:
-        row = node.ports.store.load(*ROW)  # now, because restored leases are checked against it
+        row = node.ports.store.load(*ROW)  # loaded now, because restored jobs are checked against it
         self.circle = unpack(row, Circle) if row else Circle()
         self.under_way: Callable[[], Mapping[NodeId, int]] = dict
         self._node = node
         self.own_debts: dict[NodeId, int] = {}
-        """Who has said that this node is its friend, and what this node owes there."""
+        """The providers that have this node as a friend, and what it owes to each."""
         self.on_tab: Callable[[list[NodeId]], None] = lambda nodes: None
         self._tabs = RateLimits(node.now, per_s=1)
         self._next_tabs = node.alarm("friends", self._send_tabs)
@@ -92,7 +92,7 @@ class Friends:
                 if friends.guarantor_of(self.circle, node):
                     self.send_tab(node, turn)
 
-    # The operator
+    # Commands of the operator
 
     async def add(self, order: FriendOrder) -> FriendList:
         _require_valid(order)
@@ -125,7 +125,7 @@ class Friends:
         return await self._changed(with_rule)
 
     async def remove(self, name: str) -> FriendList:
-        """What the friend owes stays in the list."""
+        """Remove a friend. Its debt stays in the list."""
         node = self._named(name)
         if node not in self.circle.rules:
             raise UnknownFriend(
@@ -169,7 +169,7 @@ class Friends:
         return self.listing()
 
     def _named(self, text: str) -> NodeId:
-        """Names are unique among the present members. A former member is found only by its id."""
+        """Return the node with this name or id prefix. A former member is found only by id, as names can be reused."""
         machines = [one for one in self._node.members.all() if not one.is_user]
         by_id = [one for one in machines if len(text) >= ID_DIGITS_MIN and one.account.hex().startswith(text.lower())]
         found = {one.account for one in (*by_id, *(one for one in machines if one.name == text and not one.removed_ms))}

@@ -1,4 +1,4 @@
-"""Shows the governors, and proposes and approves for one. It saves nothing: the ledger has the proposals."""
+"""Serves the API for listing governors, and for proposing and approving motions. The ledger stores the proposals."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ TERM_MS = 2 * CLOCK_SKEW_MS_MAX
 
 
 class Governance:
-    """Belongs to one node."""
+    """The governance commands of one node."""
 
     def __init__(self, node: Node) -> None:
         self.node = node
         self.remove_alone: Callable[[RemovalOrder], Awaitable[RemovalView]] | None = None
-        """Set by the role that keeps invitations, because a removal revokes one."""
+        """Removes a member without a vote. The role that stores invitations sets it, because a removal revokes one."""
         self._members = node.members
         self._events = PeerRequests[ProposalChanged](node)
         node.members.on_proposal.append(self._heard)
@@ -87,7 +87,7 @@ class Governance:
         return await self.propose(Motion(pay=TreasuryPayment(to, order.amount_micro)))
 
     async def propose_handover(self) -> ProposalView:
-        """Approves that the sequencer hands over. It does so when enough governors have, and its machine is ready."""
+        """Approve a handover to validators. The sequencer starts it once enough governors approve and it is ready."""
         history = self.node.validator_history
         self.require_governor()
         if history.has_validators:
@@ -96,7 +96,7 @@ class Governance:
         return await self.propose(Motion(hand_over=history.newest.accounts[0]))
 
     async def remove(self, order: RemovalOrder) -> RemovalView:
-        """Returns only if the member is removed, because callers rely on that."""
+        """Remove a member. Raise an error if more approvals are needed, because callers rely on the removal."""
         self.require_governor()
         if self.remove_alone and len(self._members.governors.members) == 1:
             return await self.remove_alone(order)
@@ -155,7 +155,7 @@ class Governance:
         approving = proposal.approvers if is_done else governors.approving(proposal)
         lacking = 0 if is_done else max(0, governors.threshold - len(approving))
         if not (is_done or proposal.motion.invite or proposal.motion.upgrade or proposal.motion.hand_over):
-            lacking = max(1, lacking)  # under a lowered threshold, it takes effect when any governor approves again
+            lacking = max(1, lacking)  # after the threshold was lowered, it takes effect only with another approval
         state: ProposalState = "waiting" if lacking else "approved"
         if is_done or not proposal.approvers:
             state = "done" if is_done else "withdrawn"
@@ -193,7 +193,7 @@ class Governance:
         return (member.operator or FOUNDER) if member else ""
 
     def _label(self, account: NodeId) -> str:
-        """A member chooses its own name, so an approver also needs its operator."""
+        """Describe an account by name, organisation and id, because a member can choose a misleading name."""
         member = next((one for one in self._members.all() if account in (one.account, one.user)), None)
         if member is None:
             return account.hex()
@@ -201,14 +201,14 @@ class Governance:
 
 
 def _is_about(transaction: Propose | Approve, proposal: Proposal) -> bool:
-    """A removal also changes the proposals of invitations."""
+    """Return whether `proposal` is the transaction's subject. A removal also changes proposed invitations."""
     if isinstance(transaction, Propose):
         return transaction.motion == proposal.motion
     return transaction.proposal == proposal.number
 
 
 def require_handover_protocol(protocol: int) -> None:
-    """Raises PolicyRefused unless a sequencer can hand over under this `protocol`."""
+    """Raise PolicyRefused unless a sequencer can hand over under this `protocol`."""
     if protocol < RetireSequencer.first_protocol:
         message = f"a handover requires protocol {RetireSequencer.first_protocol}, but the network uses {protocol}"
         raise PolicyRefused(message, field="network", fix="run quorate network upgrade")

@@ -17,7 +17,7 @@ SET_ASIDE_S_MAX = 0.2
 
 
 def in_a_row(first: str, count: int) -> list[NodeAddress]:
-    """`first` and the ports after it."""
+    """Return `count` addresses with consecutive ports, starting at `first`."""
     host, port = parse_endpoint(first, "listen")
     if port + count - 1 > PORT_MAX:
         limit = f"port {PORT_MAX - count + 1}"
@@ -31,7 +31,7 @@ def in_a_row(first: str, count: int) -> list[NodeAddress]:
 
 
 def require_free(address: str, fix: str) -> None:
-    """Raises PortTaken, or InvalidField if nothing on this machine can listen there."""
+    """Raise PortTaken if the address is in use, or InvalidField if this machine cannot listen there."""
     try:
         bound(parse_endpoint(address, "listen")).close()
     except OSError as fault:
@@ -44,8 +44,8 @@ def require_free(address: str, fix: str) -> None:
 
 
 def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
-    """An address on `host` for each of `before`: with the same port if that is free, else with another one. The ports
-    are set aside for a minute, so that their processes find them free."""
+    """Return an address on `host` for each of `before`, with the same port if it is free, and else with another. The
+    ports are reserved for a minute, so that they are still free when their processes start."""
     with contextlib.ExitStack() as held:
         listeners: dict[int, socket.socket] = {}
         for place, address in enumerate(before):
@@ -63,13 +63,13 @@ def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
 
 
 def _set_aside(listener: socket.socket) -> int:
-    """The port of `listener`. For a minute the kernel gives it to nobody who asks for any free port.
+    """Return the port of `listener`, and keep the kernel from assigning it as an ephemeral port for a minute.
 
     Seconds pass between the choice of a port and the start of its process. A connection that the listener closes first
-    stays in TIME_WAIT for that minute, and a server that names the port can still have it (ip(7), SO_REUSEADDR).
+    stays in TIME_WAIT for that minute, and a server that binds the port explicitly still gets it (ip(7), SO_REUSEADDR).
     """
     place = listener.getsockname()
-    with contextlib.suppress(OSError), socket.socket(listener.family) as caller:  # a firewall may forbid it
+    with contextlib.suppress(OSError), socket.socket(listener.family) as caller:  # a firewall may block this connection
         for end in (listener, caller):
             end.settimeout(SET_ASIDE_S_MAX)
         caller.connect(place)
@@ -78,7 +78,7 @@ def _set_aside(listener: socket.socket) -> int:
 
 
 def host_towards(address: str) -> str:
-    """The address of this machine from which it reaches `address`. Empty if it has no route. Nothing is sent there."""
+    """Return the local address that routes to `address`, or an empty string if there is no route. Nothing is sent."""
     with contextlib.suppress(OSError):
         family, place = _resolved(parse_endpoint(address, "desk"))
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
@@ -88,7 +88,7 @@ def host_towards(address: str) -> str:
 
 
 def is_loopback(address: str) -> bool:
-    """Whether only this machine can reach it. Many systems resolve their own name so."""
+    """Return whether `address` resolves to loopback, as a machine's own host name does on many systems."""
     with contextlib.suppress(OSError):
         return ipaddress.ip_address(_resolved(parse_endpoint(address, "listen"))[1][0]).is_loopback
     return False
@@ -100,6 +100,6 @@ def _resolved(endpoint: NodeAddress) -> tuple[socket.AddressFamily, Any]:
 
 
 def bound(endpoint: NodeAddress) -> socket.socket:
-    """Binds as a server does, so the closing connections of the last start do not count as users of the port."""
+    """Return a server socket. It sets SO_REUSEADDR, so connections from the last start do not block the port."""
     family, place = _resolved(endpoint)
     return socket.create_server(place, family=family)

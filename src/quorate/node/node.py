@@ -1,15 +1,15 @@
-"""The loop of every node: take everything from the inbox, step the machines, save, and carry out the effects.
+"""The main loop of every node: take everything from the inbox, step the state machines, save, and carry out effects.
 
-One turn handles everything that has arrived. It has one save, one signature for all of its statements, and one envelope
-for each peer. So a busy node needs less work for each job. While one turn is being saved, the next one is already
-handled. A statement that must not be lost is sent after the save. A statement that a restarted node would repeat from
-its old state may be sent at once.
+One iteration, a *turn*, handles everything that has arrived. It has one save, one signature for all of its statements,
+and one envelope for each peer, so a busy node does less work per job. The next turn runs while the previous one is
+being saved. A statement that must not be lost is sent after the save. A statement that a restarted node would repeat
+from its old state may be sent at once.
 
-What a node does is up to its roles (`node/role.py`). They share the loop, the keys and the disk.
+The node's roles (`node/role.py`) decide what it does. They share the loop, the keys and the disk.
 
-Nothing that a peer or a user sends can end the node. If a message, a tick or a call of the API fails for any reason,
-its changes are undone and only a line in the log remains. Only two things end the node: an error of its own disk (a
-WorldError), and a bug in this loop.
+Nothing that a peer or a user sends can stop the node. If a message, a timer tick or an API call fails for any reason,
+its changes are undone and the error is logged. Only two things stop the node: an error of its own disk (a WorldError),
+and a bug in this loop.
 """
 
 from __future__ import annotations
@@ -73,22 +73,22 @@ TICK_AGAIN_MS = 5_000
 """If a tick fails, it is repeated after this time."""
 HEARTBEAT_MS = 1_000
 LACK_AGAIN_MS, LACK_AFTER_MS = 5_000, 15_000
-"""How often a node without room tells its peers, and how long it goes on when it has room again."""
+"""How often a node that is short of disk space notifies its peers, and how long it continues once it has space
+again."""
 DATES_WAIT_MS = 1_000
-"""How long the date of a new blob waits for a save that it can share."""
+"""How long the expiry date of a new blob may wait to be written with another save."""
 STALL_MS = 1_000
-"""If the clock loop wakes later than this, this process itself stalled: peers are not counted as silent."""
+"""If the timer loop wakes this much too late, this process has stalled, and peers are not counted as silent."""
 
 INBOX_BYTES_MAX = 256 * MIB
-"""The most bytes of messages from all peers together. One peer alone can use half of it, two peers a third each."""
+"""The limit on queued message bytes from all peers. One peer alone can use half of it, two peers a third each."""
 ITEM_BYTES = 4_096
-"""The size that is added for each message. It is more than a message really needs, and so also limits the number of
-messages."""
+"""The overhead counted for each queued message. It is overstated, so that it also limits the number of messages."""
 
 
 class Node:
-    """One node. Everything runs on one event loop, one turn at a time. Give it its roles before the start. It
-    keeps everything for at least `keep_days`."""
+    """One node. Everything runs on one event loop, one turn at a time. Add its roles with `take` before `start`. It
+    retains all data for at least `keep_days`."""
 
     def __init__(self, genesis: Genesis, network: Digest, identity: Identity, ports: Ports, keep_days: int = 0) -> None:
         self.genesis = genesis
@@ -157,7 +157,7 @@ class Node:
         self.presence = Presence(self.peers, ports.transport.follow)
         self._lacked_ms = self._lack_told_ms = Millis(0)
         self.before_sending: Callable[[Turn], Awaitable[None]] | None = None
-        """Delays what follows the save of a turn, while later turns go on. It must return in the order of its calls."""
+        """A hook that delays a turn's sends after its save, while later turns go on. Calls must return in order."""
         self._closing = False
         self._failed: BaseException | None = None
 
@@ -174,7 +174,7 @@ class Node:
     # Roles
 
     def take(self, role: OneRole) -> OneRole:
-        """Gives the node one more role."""
+        """Add a role to the node, with its message handlers."""
         self.roles.append(role)
         self.pacing.gives_way &= role.gives_way
         for kind, reader in role.message_handlers().items():
@@ -185,7 +185,7 @@ class Node:
         return next((role for role in self.roles if isinstance(role, kind)), None)
 
     def part(self, kind: Callable[[Node], SharedPart]) -> SharedPart:
-        """The one object of this kind that roles and handlers share. It is made at its first use."""
+        """Return the single instance of `kind` that roles and handlers share, creating it on first use."""
         if kind not in self._parts:
             self._parts[kind] = kind(self)
         return cast(SharedPart, self._parts[kind])
@@ -194,18 +194,18 @@ class Node:
         self._readers.setdefault(type_tag(kind), []).append(reader)
 
     def keep(self, name: str, tick: Callable[[bytes, Turn], None], restore: Work) -> None:
-        """Hosts machines: calls `restore` in the first turn, and `tick` for each timer with this name."""
+        """Register a kind of state machine: `restore` runs in the first turn, and `tick` for each timer of `name`."""
         self.alarm(name, tick)
         self._restores.append(restore)
 
     def alarm(self, name: str, tick: Callable[[bytes, Turn], None]) -> Alarm:
-        """An alarm that calls `tick`. Alarms and kinds of machines of all roles need different names."""
+        """Return an alarm that calls `tick`. `name` must be unique among all roles' alarms and state machine kinds."""
         assert name not in self._ticks, f"this node already has an alarm or a kind of machine called {name}"
         self._ticks[name] = tick
         return Alarm(name, self.timers)
 
     def require_room(self, *, ledger: bool = True) -> None:
-        """Raises NotAMember, DiskFull, NotServing or LedgerHalted while this node or the ledger takes no new work."""
+        """Raise NotAMember, DiskFull, NotServing or LedgerHalted if this node or the ledger accepts no new work."""
         self.members.require_own("join again with a new invitation, under another QUORATE_HOME")
         self.drain.require_serving()
         self.disk.require_room()
@@ -227,7 +227,7 @@ class Node:
 
     def _on_members_changed(self, turn: Turn) -> None:
         self._members_told = self.members.ids
-        # After the messages of this turn, because the transport may have to open its connections anew.
+        # Update the transport only after this turn's messages are sent, because it may have to reconnect.
         turn.after.append(lambda: self.ports.transport.set_members(self.members.ids))
         for role in self.roles:
             self.attempt(self.node_id, role.on_members_changed, turn)
@@ -250,7 +250,7 @@ class Node:
         turn.saves_side_rows = True
 
     def _retain(self, turn: Turn) -> None:
-        """Notes how long the things of this turn stay, removes old ones, and adds the side rows if the turn saves."""
+        """Record when this turn's blobs expire, remove expired data, and add the bookkeeping rows if the turn saves."""
         if turn.blobs:
             self.expiry_index.use(blob_things(map(blob_digest, turn.blobs)), self.expiry_index.usual_days)
         self.sweeper.sweep(turn)
@@ -291,7 +291,8 @@ class Node:
         await self.ports.store.close()
 
     def spawn_contained(self, source: bytes, work: Awaitable[None]) -> None:
-        """Runs `work` beside the loop, for one job or one peer. Only an error of the node's own disk ends the node."""
+        """Run `work` in the background, for one job or peer. Errors are only logged, except those of the node's
+        disk."""
         self.spawn(self._contained(source, work))
 
     async def _contained(self, source: bytes, work: Awaitable[None]) -> None:
@@ -303,8 +304,7 @@ class Node:
             self.fault_log.note(source, fault)
 
     def spawn(self, work: Awaitable[None]) -> None:
-        """Runs `work` beside the loop, for the whole node. Any error in it ends the node, because a half-working node
-        would be worse."""
+        """Run `work` in the background. Any error in it stops the node, because a half-working node would be worse."""
         task = asyncio.ensure_future(work)
         assert isinstance(task, asyncio.Task)
         self._background.add(task)
@@ -319,23 +319,22 @@ class Node:
             self._wake.set()
 
     async def failed(self) -> BaseException:
-        """Waits until a task of the node fails, and returns its error."""
+        """Wait until a task of the node fails, and return its error."""
         while self._failed is None:
             await asyncio.sleep(0.2)
         return self._failed
 
     def put(self, work: Work) -> None:
-        """Adds work for the next turn."""
+        """Queue work for the next turn."""
         self._inbox.put(work)
         self._wake.set()
 
     def send(self, peer: NodeId, value: Value) -> None:
-        """Sends a message in the next turn, before its save."""
+        """Send a message in the next turn, without waiting for its save."""
         self.put(lambda turn: turn.send(peer, value, after_save=False))
 
     def attempt(self, source: bytes, work: Work, turn: Turn) -> bool:
-        """Does `work` for `turn`. If it fails, undoes all of its changes and returns False. `source` is the peer or job
-        that it belongs to."""
+        """Run `work` in `turn`. If it fails, undo its changes, log the error under `source`, and return False."""
         return all(attempted(self.fault_log, source, work, turn))
 
     async def _turns(self) -> None:
@@ -347,7 +346,7 @@ class Node:
             await self._turn(self._drain)
 
     def _drain(self, turn: Turn) -> Iterator[object]:
-        """Handles only a part of a long queue at a time, so that signs of life and clocks are not delayed."""
+        """Handle the inbox for a limited time, so that a long queue does not delay heartbeats and timers."""
         until = self.now() + TURN_MS
         for done, item in enumerate(self._inbox.take(TURN_ITEMS_MAX), 1):
             if isinstance(item, RawEnvelope):
@@ -392,7 +391,8 @@ class Node:
             if turn.saves_side_rows:
                 self.expiry_index.rows.saved()
         except QuorateError as fault:
-            # Tell everybody who waits for this turn. Then stop the node, because its memory no longer matches its disk.
+            # Notify everyone who waits for this turn. Then stop the node, because its memory no longer matches its
+            # disk.
             for told in turn.failed:
                 told(fault)
             raise
@@ -403,7 +403,7 @@ class Node:
         for answer in turn.answers:
             answer()
         if turn.later or turn.posts:
-            async with self._signing:  # or the messages of a later turn would overtake these
+            async with self._signing:  # otherwise a later turn's messages could overtake these
                 if turn.answers:
                     await self.pacing.give_way()
                 own = (value for wish in turn.posts for value in signed_first(wish.post))
@@ -419,12 +419,12 @@ class Node:
             self.spawn_contained(self.node_id, pending)
 
     async def _clockwork(self) -> None:
-        """Sends due ticks to machines, and notices peers that come and go."""
+        """Fire due timers, send heartbeats, and detect peers that connect or disconnect."""
         beat, pulse = Millis(0), Millis(0)
         while not self._closing:
             now = self.now()
             if beat and now > beat + STALL_MS:
-                # This process stood still and could not hear anybody, so no peer counts as silent.
+                # This process was stalled and could not receive messages, so no peer counts as silent.
                 self.heard = dict.fromkeys(self.heard, now)
             if now >= pulse:
                 pulse = Millis(now + HEARTBEAT_MS)
@@ -441,15 +441,15 @@ class Node:
             await asyncio.sleep(max(0.001, (until - self.now()) / 1000))
 
     def _send_heartbeats(self) -> None:
-        """Sends signs of life. They do not wait in the queue of the inbox, so a busy node is not taken for dead. They
-        come from the event loop, so a node whose loop hangs is."""
+        """Send heartbeats to the peers that wait for this node. They bypass the inbox, so a busy node does not look
+        dead. They are sent from the event loop, so a node whose loop hangs does look dead."""
         if awaiting := {peer for role in self.roles for peer in role.list_awaiting_peers()}:
             hello = self.hello()
             messages = [Outgoing(peer, hello) for peer in sorted(awaiting)]
             self.spawn(self._outbox.deliver(self.envelope_codec.seal(messages, {})))
 
     def _announce_room(self, now: Millis) -> None:
-        """A save that does not fit holds up all turns, so these messages need neither a turn nor the disk."""
+        """Notify peers that disk space is low, or back. This uses no turn, because a full disk blocks all turns."""
         if self.disk.lack:
             self._lacked_ms = now
         if self._lack_told_ms + LACK_AGAIN_MS <= now <= self._lacked_ms + LACK_AFTER_MS:
@@ -467,7 +467,7 @@ class Node:
                 turn.due[name, key] = lambda again=again: again  # type: ignore[misc]
 
     def peers(self) -> frozenset[NodeId]:
-        """The nodes that can be reached now. A node with several roles is a peer of its own."""
+        """Return the nodes that can be reached now. A node with several roles is also its own peer."""
         return self.contacts.peers(itself=len(self.roles) > 1)
 
     def to_notify(self, peers: frozenset[NodeId]) -> list[NodeId]:
@@ -477,11 +477,11 @@ class Node:
         self.contacts.follow_needed(self.now(), is_requester=any(role.name == "requester" for role in self.roles))
         self.quorum_reads.watch_sequencer()
         fresh = self.presence.poll(self.now())
-        if self.clocks.has_leapt():  # all compare their clocks anew
+        if self.clocks.has_leapt():  # greet all peers, to compare clocks again
             self.skewed.clear()
             fresh = self.peers()
         if fresh:
-            # A peer that gets no greeting takes this node for one that serves.
+            # A draining node greets every new peer, because a peer assumes by default that it is serving.
             self.put(lambda turn: self._greet(self.to_notify(fresh) if self.drain.takes_work else sorted(fresh), turn))
 
     def _greet(self, peers: Iterable[NodeId], turn: Turn) -> None:
@@ -536,7 +536,7 @@ class Node:
             self.attempt(message.sender, partial(reader, message), turn)
 
     def _greeted(self, message: Message, turn: Turn) -> None:
-        """Checks the clock of a peer. Offers and jobs have dates, so the clocks of nodes must roughly agree."""
+        """Record a peer's greeting and check its clock. Offers and jobs expire, so clocks must roughly agree."""
         said = decode(message.body, Hello)
         self.presence.hello(message.sender, self._dated(said.now_ms), said.service)
         skew = said.now_ms - self.ports.clock.now_ms()
@@ -544,7 +544,7 @@ class Node:
         if is_news:
             log.warning("the clock of %s differs by %d ms; synchronise the clocks", message.sender.hex()[:8], skew)
         if self.clocks.heard(message.sender, said.now_ms) or is_news:
-            # A peer that has started again between two looks got no greeting, and would never know.
+            # Reply, because a peer that restarted between two polls got no greeting and would not see the skew.
             turn.send(message.sender, self.hello(), after_save=False)
         if abs(skew) > CLOCK_SKEW_MS_MAX:
             self.skewed[message.sender] = skew
@@ -552,7 +552,7 @@ class Node:
             self.skewed.pop(message.sender, None)
 
     def _dated(self, said_ms: int) -> int:
-        """A peer's date far ahead would make all that it says later, with a right clock, look older."""
+        """Replace a peer's time that is far in the future, which would make its later messages look outdated."""
         now_ms = self.ports.clock.now_ms()
         return now_ms if said_ms > now_ms + CLOCK_SKEW_MS_MAX else said_ms
 
@@ -573,7 +573,7 @@ class Node:
         def may_download(name: Digest) -> bool:
             return any(role.may_download(peer, name) for role in self.roles)
 
-        await self._restored.wait()  # a peer that hears no does not ask again
+        await self._restored.wait()  # wait, because a peer does not retry after a refusal
         found = await self.ports.blobs.read_range(digest, offset, size) if may_download(digest) else None
         if found is None:
             found = self.data.read_range(digest, offset, size, may_download)
@@ -593,13 +593,12 @@ class RawEnvelope(NamedTuple):
 
 
 class Inbox:
-    """The queue of everything that waits for a turn of the node's loop.
+    """The queues of everything that waits for a turn of the node's loop.
 
-    There is one queue for the node's own work (clocks, results of runs, calls of its API) and one for the messages
-    of each peer. Each turn takes items from all queues in rotation. So a peer that sends a flood delays only its own
-    messages. No queue may be longer than the memory that is still free, so one peer cannot fill the memory that
-    others need. `refused` counts messages without room. They are lost, and their senders send them again, as after
-    any loss.
+    There is one queue for the node's own work (timers, results of runs, API calls) and one for each peer's messages.
+    Each turn takes items from all queues in rotation, so a peer that floods the node delays only its own messages. No
+    queue may be larger than the space that is still free, so one peer cannot use up the memory that others need.
+    `refused` counts the messages that were dropped for lack of space. Their senders retry, as after any loss.
     """
 
     def __init__(self) -> None:
@@ -619,7 +618,7 @@ class Inbox:
         self._own.append(work)
 
     def post(self, message: RawEnvelope) -> bool:
-        """Adds a message. Returns False if there was no room."""
+        """Queue a message, or return False if there is no space."""
         sender, size = message.sender, len(message.data) + ITEM_BYTES
         waiting, all_waiting = self._bytes.get(sender, 0) + size, self._all_bytes + size
         if waiting > INBOX_BYTES_MAX - all_waiting:
@@ -630,8 +629,8 @@ class Inbox:
         return True
 
     def take(self, most: int) -> Iterator[Work | RawEnvelope]:
-        """Takes up to `most` of the items that wait now: one of each queue in turn, starting with the node's own work.
-        If the caller stops early, the others stay."""
+        """Take up to `most` waiting items, one from each queue in rotation, starting with the node's own work. If the
+        caller stops early, the remaining items stay queued."""
         return islice(self._in_turn(), min(most, len(self)))
 
     def _in_turn(self) -> Iterator[Work | RawEnvelope]:
@@ -642,8 +641,7 @@ class Inbox:
                 yield self._next_of(sender)
 
     def _next_of(self, sender: NodeId) -> RawEnvelope:
-        """Takes a message of `sender`, and moves its queue to the end, so that the next turn starts with another
-        one."""
+        """Take a message of `sender`, and move its queue to the end, so that the next turn starts with another peer."""
         line = self._envelopes.pop(sender)
         message = line.popleft()
         size = len(message.data) + ITEM_BYTES
