@@ -38,7 +38,7 @@ def choose_address(config: NodeConfig) -> str:
     requester gets an empty string and only connects outwards. Any other node raises WorldError, and systemd retries.
     """
     last = _parse_last(config)
-    kept = last.host if last and not last.is_wildcard and _is_own(last.host) else ""
+    kept = last.host if last and not last.is_wildcard and _is_local_host(last.host) else ""
     host = kept if kept and kept == host_towards(config.desk) else _find_working_host(config) or kept
     if not host and "requester" in config.roles and set(config.roles) <= {"requester", "provider"}:
         return ""
@@ -61,7 +61,7 @@ class AddressFollower:
     def choose(self) -> str:
         """Return the last address if it is still local, else an address that reaches a member, else an empty string."""
         last = _parse_last(self._config)
-        if last and _is_own(last.host):
+        if last and _is_local_host(last.host):
             return self._config.listen
         if not (host := _find_working_host(self._config)):
             return ""
@@ -92,7 +92,7 @@ def _parse_last(config: NodeConfig) -> NodeAddress | None:
     return None
 
 
-def _is_own(host: str) -> bool:
+def _is_local_host(host: str) -> bool:
     with contextlib.suppress(OSError), bound(NodeAddress(host, 0)):
         return True
     return False
@@ -127,15 +127,15 @@ def _claim(home: str, address: NodeAddress) -> bool:
     except OSError:
         return False
     owner = hashlib.sha256(os.fsencode(os.path.realpath(home))).hexdigest()[:16]
-    if not _take_name(f"{address}-{owner}"):
+    if not _take_lock(f"{address}-{owner}"):
         return True
-    if _take_name(str(address)):
+    if _take_lock(str(address)):
         return True
     _claims.pop(f"{address}-{owner}").close()
     return False
 
 
-def _take_name(name: str) -> bool:
+def _take_lock(name: str) -> bool:
     """Take the lock `name`, or return False if a process already holds it. The lock is an abstract Unix socket: like a
     port, it belongs to the network namespace, and is released when its process exits."""
     claim = socket.socket(socket.AF_UNIX)

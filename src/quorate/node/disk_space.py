@@ -77,34 +77,34 @@ class Disk:
         """Return once this save and all earlier saves are on disk. Wait while the disk is full; raise other errors."""
         earlier, done = self._last, asyncio.get_running_loop().create_future()
         self._last = done
-        mine = Saving(rows, blobs, removed)
-        could_overtake = any(map(self._has_steps, self._under_way))
-        self._under_way.append(mine)
+        saving = Saving(rows, blobs, removed)
+        could_overtake = any(map(self._is_multi_step, self._under_way))
+        self._under_way.append(saving)
         if could_overtake and earlier:
             await earlier  # otherwise the older rows could overwrite the newer rows
         try:
-            if not mine.is_done:
-                await self._attempt(mine)
-        except DiskFull as fault:
+            if not saving.is_done:
+                await self._attempt(saving)
+        except DiskFull as error:
             if earlier:
                 await earlier
-            if not mine.is_done:
-                await self._wait_for_room(fault)
+            if not saving.is_done:
+                await self._wait_for_room(error)
         if earlier:
             await earlier
-        self._under_way.remove(mine)
+        self._under_way.remove(saving)
         done.set_result(None)
 
-    async def _wait_for_room(self, fault: DiskFull) -> None:
-        self._full = fault.message
+    async def _wait_for_room(self, error: DiskFull) -> None:
+        self._full = error.message
         self.poll()
         while self._full:
             await asyncio.sleep(RETRY_S)
             if self._attempts == 0:
-                await self._try_all()
+                await self._retry_all()
         self.poll()
 
-    async def _try_all(self) -> None:
+    async def _retry_all(self) -> None:
         """Retry all waiting saves as one, without the rows that a later, successful save has already overwritten."""
         rows: dict[tuple[str, bytes], bytes | None] = {}
         for one in self._under_way:
@@ -129,7 +129,7 @@ class Disk:
         try:
             if saving.removed:
                 await self._blobs.remove(*saving.removed)
-            if self._has_steps(saving):
+            if self._is_multi_step(saving):
                 await self._save_blobs(saving.blobs)
                 await self._save_rows(saving.rows)
             elif saving.blobs or saving.rows:
@@ -138,7 +138,7 @@ class Disk:
         finally:
             self._attempts -= 1
 
-    def _has_steps(self, saving: Saving) -> bool:
+    def _is_multi_step(self, saving: Saving) -> bool:
         """Return whether the rows of a save must wait for its blobs, or may have to wait for disk space."""
         return bool(self.lack or saving.removed) or any(len(data) > self._blobs.row_bytes_max for data in saving.blobs)
 

@@ -34,8 +34,8 @@ RESTORED = Row("service", b"restored", b"yes")
 OLD_ACCESS = Row("service", b"old access", b"yes")
 """Marks a restored store, whose user roles, tokens and grants may have been revoked since the backup."""
 BACKUP_MARKS = (RESTORED, OLD_ACCESS)
-_WISH = ("service", b"wish")
-_WISHES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
+_REQUESTED_ROW = ("service", b"wish")
+_REQUESTED_STATES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
 
 ASK_AGAIN_S = 1.0
 ANSWER_S = 15.0
@@ -71,7 +71,7 @@ class DrainState:
         self._chain = chain
         self._entropy = entropy
         self._node = node
-        self.wish = _WISHES.get(store.load(*_WISH), "serving")
+        self.wish = _REQUESTED_STATES.get(store.load(*_REQUESTED_ROW), "serving")
         self.is_recovering = store.load(RESTORED.kind, RESTORED.key) is not None
         self._requests = PeerRequests[Obligations](node, ASK_AGAIN_S)
 
@@ -96,10 +96,10 @@ class DrainState:
         """Set the requested state, and return once it is on disk."""
         await in_turn(self._node.put, partial(self._change, wish))
 
-    def _change(self, wish: ServiceWish, turn: Turn) -> None:
+    def _change(self, state: ServiceWish, turn: Turn) -> None:
         took_work = self.takes_work
-        self.wish = wish
-        turn.save(*_WISH, wish.encode())
+        self.wish = state
+        turn.save(*_REQUESTED_ROW, state.encode())
         self._notify_peers(turn)
         if self.takes_work != took_work:
             self._notify_roles(turn)
@@ -118,11 +118,11 @@ class DrainState:
         """Poll the ledger until no obligations are left. `answered` passes each response to the roles."""
         while not self.takes_work:
             with contextlib.suppress(NoNetwork):
-                if _is_nothing(await self.obligations()):
+                if _has_no_obligations(await self.obligations()):
                     break
             await asyncio.sleep(ASK_AGAIN_S)
 
-    def _recovered(self, turn: Turn) -> None:
+    def _finish_recovery(self, turn: Turn) -> None:
         self.is_recovering = False
         turn.save(RESTORED.kind, RESTORED.key, None)
         self._notify_peers(turn)
@@ -130,9 +130,9 @@ class DrainState:
 
     async def obligations(self) -> Obligations:
         """Fetch this node's current obligations from the ledger. Raise NoNetwork if it does not respond."""
-        ask = AskObligations(network=self._node.network, nonce=self._entropy.draw(32))
-        message = Outgoing(self._chain.address, ask)
-        if found := await self._requests.ask_ledger(self._chain, message, ask.nonce, ANSWER_S, after_save=True):
+        request = AskObligations(network=self._node.network, nonce=self._entropy.draw(32))
+        message = Outgoing(self._chain.address, request)
+        if found := await self._requests.ask_ledger(self._chain, message, request.nonce, ANSWER_S, after_save=True):
             return found
         fix = "try again when quorate node status shows that it is connected"
         raise NoNetwork(f"the ledger did not respond; this node is {self.state}", field="ledger", fix=fix)
@@ -145,9 +145,9 @@ class DrainState:
             for role in self._node.roles:
                 role.wind_up(found, turn)
         # any request's response can end the recovery, including that of a node that is leaving
-        if self.is_recovering and _is_nothing(found):
-            self._recovered(turn)
+        if self.is_recovering and _has_no_obligations(found):
+            self._finish_recovery(turn)
 
 
-def _is_nothing(found: Obligations) -> bool:
+def _has_no_obligations(found: Obligations) -> bool:
     return not found.agreements and not found.offered_ms

@@ -41,8 +41,8 @@ class Friends:
         self._tabs = RateLimits(node.now, per_s=1)
         self._next_tabs = node.alarm("friends", self._send_tabs)
         node.keep("friends' rows", lambda key, turn: None, self._restore)
-        node.read(Tab, self._tab)
-        node.read(Vouched, self._vouched)
+        node.read(Tab, self._on_tab_message)
+        node.read(Vouched, self._on_vouched)
 
     def _restore(self, turn: Turn) -> None:
         if self.circle != Circle():
@@ -69,7 +69,7 @@ class Friends:
         owed_micro = min(AMOUNT_MAX, self.circle.debts.get(node, Debt()).owed_micro)
         turn.send(node, Tab(owed_micro=MicroCredits(owed_micro)), after_save=True)
 
-    def _tab(self, message: Message, turn: Turn) -> None:
+    def _on_tab_message(self, message: Message, turn: Turn) -> None:
         member = self._node.members.get(message.sender)
         if member is None or member.role != "provider":
             return
@@ -83,7 +83,7 @@ class Friends:
         nodes = tuple(sorted(node for node, rule in self.circle.rules.items() if rule.vouch))
         turn.send(creditor, Vouched(nodes=nodes), after_save=True)
 
-    def _vouched(self, message: Message, turn: Turn) -> None:
+    def _on_vouched(self, message: Message, turn: Turn) -> None:
         if (rule := self.circle.rules.get(message.sender)) and rule.credit_micro:
             vouched = self.circle.vouched | {message.sender: decode(message.body, Vouched).nodes}
             is_new = vouched != self.circle.vouched
@@ -96,7 +96,7 @@ class Friends:
 
     async def add(self, order: FriendOrder) -> FriendList:
         _require_valid(order)
-        node = self._named(order.node)
+        node = self._find_node(order.node)
         if node == self._node.node_id:
             raise InvalidField(
                 "a node cannot be its own friend",
@@ -122,11 +122,11 @@ class Friends:
                 )
             return replace(circle, rules=circle.rules | {node: rule})
 
-        return await self._changed(with_rule)
+        return await self._apply_change(with_rule)
 
     async def remove(self, name: str) -> FriendList:
         """Remove a friend. Its debt stays in the list."""
-        node = self._named(name)
+        node = self._find_node(name)
         if node not in self.circle.rules:
             raise UnknownFriend(
                 f"{name} is not a friend of this node", field="node", fix="use a name from quorate friend list"
@@ -136,10 +136,10 @@ class Friends:
             rules = {one: rule for one, rule in circle.rules.items() if one != node}
             return replace(circle, rules=rules, vouched={one: circle.vouched.get(one, ()) for one in rules})
 
-        return await self._changed(without)
+        return await self._apply_change(without)
 
     async def repay(self, order: Repayment) -> FriendList:
-        node = self._named(order.node)
+        node = self._find_node(order.node)
 
         def after(circle: Circle) -> Circle:
             owed_micro = circle.debts.get(node, Debt()).owed_micro
@@ -153,9 +153,9 @@ class Friends:
                 )
             return friends.repaid(circle, node, order.amount_micro)
 
-        return await self._changed(after)
+        return await self._apply_change(after)
 
-    async def _changed(self, changing: Callable[[Circle], Circle]) -> FriendList:
+    async def _apply_change(self, changing: Callable[[Circle], Circle]) -> FriendList:
         def change(turn: Turn) -> None:
             debtors = set(self.circle.debts)
             self.change(changing(self.circle), turn)
@@ -168,7 +168,7 @@ class Friends:
         await in_turn(self._node.put, change)
         return self.listing()
 
-    def _named(self, text: str) -> NodeId:
+    def _find_node(self, text: str) -> NodeId:
         """Return the node with this name or id prefix. A former member is found only by id, as names can be reused."""
         machines = [one for one in self._node.members.all() if not one.is_user]
         by_id = [one for one in machines if len(text) >= ID_DIGITS_MIN and one.account.hex().startswith(text.lower())]

@@ -55,7 +55,7 @@ class Governance:
         """Removes a member without a vote. The role that stores invitations sets it, because a removal revokes one."""
         self._members = node.members
         self._events = PeerRequests[ProposalChanged](node)
-        node.members.on_proposal.append(self._heard)
+        node.members.on_proposal.append(self._on_proposal_changed)
 
     def require_governor(self) -> None:
         governors = self._members.governors.accounts
@@ -115,12 +115,12 @@ class Governance:
         return RemovalView(member.account.hex(), member.name, "")
 
     async def propose(self, motion: Motion) -> ProposalView:
-        return await self._post(Propose(self.node.network, motion, *self._term()))
+        return await self._post(Propose(self.node.network, motion, *self._expiry_and_nonce()))
 
     async def approve(self, order: ApprovalOrder) -> ProposalView:
-        return await self._post(Approve(self.node.network, order.proposal, order.withdraw, *self._term()))
+        return await self._post(Approve(self.node.network, order.proposal, order.withdraw, *self._expiry_and_nonce()))
 
-    def _term(self) -> tuple[Millis, bytes]:
+    def _expiry_and_nonce(self) -> tuple[Millis, bytes]:
         ports = self.node.ports
         return Millis(ports.clock.now_ms() + TERM_MS), ports.entropy.draw(DIGEST_BYTES)
 
@@ -144,10 +144,10 @@ class Governance:
             "check quorate network governors before you try again, because the request may still take effect"
         )
 
-    def _heard(self, event: ProposalChanged, turn: Turn) -> None:
-        turn.after.append(partial(self._saved, event))
+    def _on_proposal_changed(self, event: ProposalChanged, turn: Turn) -> None:
+        turn.after.append(partial(self._notify_waiter, event))
 
-    def _saved(self, event: ProposalChanged) -> None:
+    def _notify_waiter(self, event: ProposalChanged) -> None:
         self._events.answered(self.node.node_id, event.transaction, event)
 
     def shown(self, proposal: Proposal, *, is_done: bool = False) -> ProposalView:
@@ -160,22 +160,24 @@ class Governance:
         if is_done or not proposal.approvers:
             state = "done" if is_done else "withdrawn"
         names = tuple(sorted(map(self._name, approving)))
-        words = self._words(proposal) + (f"; warning: {NO_DESK}" if self._leaves_no_desk(proposal.motion) else "")
+        words = self._describe_motion(proposal) + (
+            f"; warning: {NO_DESK}" if self._leaves_no_endpoint(proposal.motion) else ""
+        )
         return ProposalView(proposal.number, words, state, names, lacking, proposal.until_ms)
 
-    def _leaves_no_desk(self, motion: Motion) -> bool:
-        desks = {one.account for one in self.node.part(KnownDesks).of_ledger().governors if one.address}
+    def _leaves_no_endpoint(self, motion: Motion) -> bool:
+        admitting = {one.account for one in self.node.part(KnownDesks).of_ledger().governors if one.address}
         if motion.appoint:
-            return desks.isdisjoint(motion.appoint.accounts)
-        return motion.remove is not None and desks <= {motion.remove}
+            return admitting.isdisjoint(motion.appoint.accounts)
+        return motion.remove is not None and admitting <= {motion.remove}
 
-    def _words(self, proposal: Proposal) -> str:
+    def _describe_motion(self, proposal: Proposal) -> str:
         motion = proposal.motion
         if terms := motion.invite:
             is_known = any(one.operator == terms.operator for one in self._members.all())
-            whose = f"{'' if is_known else 'the new operator '}{terms.operator} in {terms.neighbourhood}"
+            operator = f"{'' if is_known else 'the new operator '}{terms.operator} in {terms.neighbourhood}"
             places = f"{proposal.places} x {' or '.join(map(shown_role, terms.roles))}"
-            return f"let {self._name(terms.sponsor)} admit {places} of {whose}"
+            return f"let {self._name(terms.sponsor)} admit {places} of {operator}"
         if motion.appoint:
             return f"let {motion.appoint.threshold} of {', '.join(map(self._label, motion.appoint.accounts))} govern"
         if motion.hand_over:

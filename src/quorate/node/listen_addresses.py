@@ -34,13 +34,13 @@ def require_free(address: str, fix: str) -> None:
     """Raise PortTaken if the address is in use, or InvalidField if this machine cannot listen there."""
     try:
         bound(parse_endpoint(address, "listen")).close()
-    except OSError as fault:
-        if fault.errno == errno.EADDRINUSE:
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:
             raise PortTaken(
                 f"{address} is already in use", field="listen", fix=f"stop the program that listens there, or {fix}"
             ) from None
         limit = "an address of this machine, and a port that you may use"
-        raise InvalidField(f"{address}: {fault.strerror}", field="listen", limit=limit, fix=fix) from None
+        raise InvalidField(f"{address}: {error.strerror}", field="listen", limit=limit, fix=fix) from None
 
 
 def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
@@ -48,41 +48,41 @@ def kept_or_free(host: str, before: Sequence[str]) -> list[str]:
     ports are reserved for a minute, so that they are still free when their processes start."""
     with contextlib.ExitStack() as held:
         listeners: dict[int, socket.socket] = {}
-        for place, address in enumerate(before):
+        for index, address in enumerate(before):
             with contextlib.suppress(OSError, InvalidField):
                 port = parse_endpoint(address, "listen").port
-                listeners[place] = held.enter_context(bound(NodeAddress(host, port)))
+                listeners[index] = held.enter_context(bound(NodeAddress(host, port)))
         try:
-            for place in set(range(len(before))) - listeners.keys():
-                listeners[place] = held.enter_context(bound(NodeAddress(host, 0)))
-        except OSError as fault:
+            for index in set(range(len(before))) - listeners.keys():
+                listeners[index] = held.enter_context(bound(NodeAddress(host, 0)))
+        except OSError as error:
             raise PortTaken(
-                f"there is no free port on {host}: {fault.strerror}", field="port", fix="close some programs"
+                f"there is no free port on {host}: {error.strerror}", field="port", fix="close some programs"
             ) from None
-        return [str(NodeAddress(host, _set_aside(listeners[place]))) for place in range(len(before))]
+        return [str(NodeAddress(host, _reserve_port(listeners[index]))) for index in range(len(before))]
 
 
-def _set_aside(listener: socket.socket) -> int:
+def _reserve_port(listener: socket.socket) -> int:
     """Return the port of `listener`, and keep the kernel from assigning it as an ephemeral port for a minute.
 
     Seconds pass between the choice of a port and the start of its process. A connection that the listener closes first
     stays in TIME_WAIT for that minute, and a server that binds the port explicitly still gets it (ip(7), SO_REUSEADDR).
     """
-    place = listener.getsockname()
+    sockaddr = listener.getsockname()
     with contextlib.suppress(OSError), socket.socket(listener.family) as caller:  # a firewall may block this connection
         for end in (listener, caller):
             end.settimeout(SET_ASIDE_S_MAX)
-        caller.connect(place)
+        caller.connect(sockaddr)
         listener.accept()[0].close()
-    return int(place[1])
+    return int(sockaddr[1])
 
 
 def host_towards(address: str) -> str:
     """Return the local address that routes to `address`, or an empty string if there is no route. Nothing is sent."""
     with contextlib.suppress(OSError):
-        family, place = _resolved(parse_endpoint(address, "desk"))
+        family, sockaddr = _resolved(parse_endpoint(address, "desk"))
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect(place)
+            probe.connect(sockaddr)
             return str(probe.getsockname()[0])
     return ""
 
@@ -95,11 +95,11 @@ def is_loopback(address: str) -> bool:
 
 
 def _resolved(endpoint: NodeAddress) -> tuple[socket.AddressFamily, Any]:
-    family, _, _, _, place = socket.getaddrinfo(*endpoint, type=socket.SOCK_STREAM)[0]
-    return family, place
+    family, _, _, _, sockaddr = socket.getaddrinfo(*endpoint, type=socket.SOCK_STREAM)[0]
+    return family, sockaddr
 
 
 def bound(endpoint: NodeAddress) -> socket.socket:
     """Return a server socket. It sets SO_REUSEADDR, so connections from the last start do not block the port."""
-    family, place = _resolved(endpoint)
-    return socket.create_server(place, family=family)
+    family, sockaddr = _resolved(endpoint)
+    return socket.create_server(sockaddr, family=family)

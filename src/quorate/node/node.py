@@ -119,7 +119,7 @@ class Node:
         self.envelope_codec = EnvelopeCodec(identity, network, self.evidence.directory, self.stamps, ports.entropy.draw)
         self.validator_history = ValidatorHistory(genesis)
         self.members = Membership(genesis, ports.store, self.envelope_codec, self.validator_history)
-        self._members_told = self.members.ids
+        self._notified_members = self.members.ids
         self.contacts = Contacts(self.node_id, ports.transport, self.members, self.validator_history)
         self.discovery = Discovery(self.node_id, ports.transport, self.members, self.now)
         self.fault_log = FaultLog(self.now)
@@ -155,7 +155,7 @@ class Node:
         self._signing = asyncio.Lock()
         self._background: set[asyncio.Task[None]] = set()
         self.presence = Presence(self.peers, ports.transport.follow)
-        self._lacked_ms = self._lack_told_ms = Millis(0)
+        self._lacked_ms = self._lack_sent_ms = Millis(0)
         self.before_sending: Callable[[Turn], Awaitable[None]] | None = None
         """A hook that delays a turn's sends after its save, while later turns go on. Calls must return in order."""
         self._closing = False
@@ -163,12 +163,12 @@ class Node:
 
     def _own_handlers(self) -> dict[str, list[MessageHandler]]:
         return {
-            type_tag(Hello): [self._greeted],
+            type_tag(Hello): [self._on_hello],
             type_tag(Goodbye): [self._on_peer_departed],
             type_tag(Obligations): [self.drain.answered],
             type_tag(Answer): [self.transactions.answered],
             type_tag(MemberNews): [self.members.heard],
-            type_tag(Proven): [self._proven],
+            type_tag(Proven): [self._on_proven],
         }
 
     # Roles
@@ -226,7 +226,7 @@ class Node:
             role.on_disk_space_changed(turn)
 
     def _on_members_changed(self, turn: Turn) -> None:
-        self._members_told = self.members.ids
+        self._notified_members = self.members.ids
         # Update the transport only after this turn's messages are sent, because it may have to reconnect.
         turn.after.append(lambda: self.ports.transport.set_members(self.members.ids))
         for role in self.roles:
@@ -270,7 +270,7 @@ class Node:
         self.members.on_upgraded.append(lambda turn: turn.after.append(self._seal_links))
         await self.ports.transport.start(self._arrived, self._blob_range)
         self.spawn(self._turns())
-        self.spawn(self._clockwork())
+        self.spawn(self._run_timers())
 
     def _seal_links(self) -> None:
         if rules_among([self.members.protocol]).seals_links:
@@ -293,15 +293,15 @@ class Node:
     def spawn_contained(self, source: bytes, work: Awaitable[None]) -> None:
         """Run `work` in the background, for one job or peer. Errors are only logged, except those of the node's
         disk."""
-        self.spawn(self._contained(source, work))
+        self.spawn(self._run_contained(source, work))
 
-    async def _contained(self, source: bytes, work: Awaitable[None]) -> None:
+    async def _run_contained(self, source: bytes, work: Awaitable[None]) -> None:
         try:
             await work
-        except Exception as fault:
-            if ends_node(fault):
+        except Exception as error:
+            if ends_node(error):
                 raise
-            self.fault_log.note(source, fault)
+            self.fault_log.note(source, error)
 
     def spawn(self, work: Awaitable[None]) -> None:
         """Run `work` in the background. Any error in it stops the node, because a half-working node would be worse."""
@@ -365,10 +365,10 @@ class Node:
         self.telemetry.count("quorate_turns_total")
         for role in self.roles:
             role.on_turn_end(turn)
-        if self.members.ids is not self._members_told:
+        if self.members.ids is not self._notified_members:
             self._on_members_changed(turn)
-        for key, due in turn.due.items():
-            self.timers.set(key, due())
+        for key, deadline in turn.due.items():
+            self.timers.set(key, deadline())
         await self._post_now(turn.now, turn.inline_blobs_now)
         self.stamps.drop_unverified()
         await self.pacing.each(note_end() for note_end in turn.ended.values())
@@ -390,23 +390,23 @@ class Node:
             await self.disk.save(turn.rows, turn.blobs, turn.removed)
             if turn.saves_side_rows:
                 self.expiry_index.rows.saved()
-        except QuorateError as fault:
+        except QuorateError as error:
             # Notify everyone who waits for this turn. Then stop the node, because its memory no longer matches its
             # disk.
-            for told in turn.failed:
-                told(fault)
+            for on_failure in turn.failed:
+                on_failure(error)
             raise
         finally:
             self._idle_saves.release()
         if self.before_sending:
             await self.before_sending(turn)
-        for answer in turn.answers:
-            answer()
+        for respond in turn.answers:
+            respond()
         if turn.later or turn.posts:
             async with self._signing:  # otherwise a later turn's messages could overtake these
                 if turn.answers:
                     await self.pacing.give_way()
-                own = (value for wish in turn.posts for value in signed_first(wish.post))
+                own = (value for request in turn.posts for value in signed_first(request.post))
                 signed = await self._outbox.sign_evidence((*(message.value for message in turn.later), *own))
                 for listener in turn.signed:
                     listener(signed)
@@ -418,26 +418,26 @@ class Node:
         if (pending := work()) is not None:
             self.spawn_contained(self.node_id, pending)
 
-    async def _clockwork(self) -> None:
+    async def _run_timers(self) -> None:
         """Fire due timers, send heartbeats, and detect peers that connect or disconnect."""
-        beat, pulse = Millis(0), Millis(0)
+        next_poll, next_heartbeat = Millis(0), Millis(0)
         while not self._closing:
             now = self.now()
-            if beat and now > beat + STALL_MS:
+            if next_poll and now > next_poll + STALL_MS:
                 # This process was stalled and could not receive messages, so no peer counts as silent.
                 self.heard = dict.fromkeys(self.heard, now)
-            if now >= pulse:
-                pulse = Millis(now + HEARTBEAT_MS)
+            if now >= next_heartbeat:
+                next_heartbeat = Millis(now + HEARTBEAT_MS)
                 self._send_heartbeats()
                 self.disk.poll()
                 self._announce_room(now)
             due = self.timers.pop(now)
             if due:
                 self.put(lambda turn, keys=due: self._tick_all(keys, turn))  # type: ignore[misc]
-            if now >= beat:
-                beat = Millis(now + PEER_POLL_MS)
+            if now >= next_poll:
+                next_poll = Millis(now + PEER_POLL_MS)
                 self._watch_peers()
-            until = min(self.timers.next() or beat, beat)
+            until = min(self.timers.next() or next_poll, next_poll)
             await asyncio.sleep(max(0.001, (until - self.now()) / 1000))
 
     def _send_heartbeats(self) -> None:
@@ -452,8 +452,8 @@ class Node:
         """Notify peers that disk space is low, or back. This uses no turn, because a full disk blocks all turns."""
         if self.disk.lack:
             self._lacked_ms = now
-        if self._lack_told_ms + LACK_AGAIN_MS <= now <= self._lacked_ms + LACK_AFTER_MS:
-            self._lack_told_ms = now
+        if self._lack_sent_ms + LACK_AGAIN_MS <= now <= self._lacked_ms + LACK_AFTER_MS:
+            self._lack_sent_ms = now
             hello = self.hello()
             messages = [Outgoing(peer, hello) for peer in self.to_notify(self.peers())]
             for role in self.roles if self.disk.is_stuck else ():
@@ -515,10 +515,10 @@ class Node:
     def _open(self, sender: NodeId, message: bytes, turn: Turn) -> Iterator[None]:
         try:
             opened = self.envelope_codec.open(sender, message)
-        except Exception as fault:
-            if ends_node(fault):
+        except Exception as error:
+            if ends_node(error):
                 raise
-            self.fault_log.note(sender, fault)
+            self.fault_log.note(sender, error)
             return
         for inline_blob in opened.inline_blobs:
             for role in self.roles:
@@ -535,15 +535,15 @@ class Node:
         for reader in self._readers.get(message.type_tag, ()):
             self.attempt(message.sender, partial(reader, message), turn)
 
-    def _greeted(self, message: Message, turn: Turn) -> None:
+    def _on_hello(self, message: Message, turn: Turn) -> None:
         """Record a peer's greeting and check its clock. Offers and jobs expire, so clocks must roughly agree."""
-        said = decode(message.body, Hello)
-        self.presence.hello(message.sender, self._dated(said.now_ms), said.service)
-        skew = said.now_ms - self.ports.clock.now_ms()
-        is_news = abs(skew) > CLOCK_SKEW_MS_MAX and message.sender not in self.skewed
-        if is_news:
+        hello = decode(message.body, Hello)
+        self.presence.hello(message.sender, self._clamp_peer_time(hello.now_ms), hello.service)
+        skew = hello.now_ms - self.ports.clock.now_ms()
+        is_new_skew = abs(skew) > CLOCK_SKEW_MS_MAX and message.sender not in self.skewed
+        if is_new_skew:
             log.warning("the clock of %s differs by %d ms; synchronise the clocks", message.sender.hex()[:8], skew)
-        if self.clocks.heard(message.sender, said.now_ms) or is_news:
+        if self.clocks.heard(message.sender, hello.now_ms) or is_new_skew:
             # Reply, because a peer that restarted between two polls got no greeting and would not see the skew.
             turn.send(message.sender, self.hello(), after_save=False)
         if abs(skew) > CLOCK_SKEW_MS_MAX:
@@ -551,17 +551,19 @@ class Node:
         else:
             self.skewed.pop(message.sender, None)
 
-    def _dated(self, said_ms: int) -> int:
+    def _clamp_peer_time(self, peer_ms: int) -> int:
         """Replace a peer's time that is far in the future, which would make its later messages look outdated."""
         now_ms = self.ports.clock.now_ms()
-        return now_ms if said_ms > now_ms + CLOCK_SKEW_MS_MAX else said_ms
+        return now_ms if peer_ms > now_ms + CLOCK_SKEW_MS_MAX else peer_ms
 
     def _on_peer_departed(self, message: Message, turn: Turn) -> None:
-        if self.presence.goodbye(message.sender, self._dated(decode(message.body, Goodbye).now_ms), self.now()):
+        if self.presence.goodbye(
+            message.sender, self._clamp_peer_time(decode(message.body, Goodbye).now_ms), self.now()
+        ):
             for role in self.roles:
                 role.on_peer_departed(message.sender, turn)
 
-    def _proven(self, message: Message, turn: Turn) -> None:
+    def _on_proven(self, message: Message, turn: Turn) -> None:
         proven = self.transactions.proven(message)
         if proven is not None:
             for role in self.roles:
@@ -609,7 +611,7 @@ class Inbox:
         self.refused = 0
 
     def __len__(self) -> int:
-        return len(self._own) + sum(len(line) for line in self._envelopes.values())
+        return len(self._own) + sum(len(queue) for queue in self._envelopes.values())
 
     def __bool__(self) -> bool:
         return bool(self._own or self._envelopes)
@@ -631,24 +633,24 @@ class Inbox:
     def take(self, most: int) -> Iterator[Work | RawEnvelope]:
         """Take up to `most` waiting items, one from each queue in rotation, starting with the node's own work. If the
         caller stops early, the remaining items stay queued."""
-        return islice(self._in_turn(), min(most, len(self)))
+        return islice(self._round_robin(), min(most, len(self)))
 
-    def _in_turn(self) -> Iterator[Work | RawEnvelope]:
+    def _round_robin(self) -> Iterator[Work | RawEnvelope]:
         while self:
             if self._own:
                 yield self._own.popleft()
             for sender in list(self._envelopes):
-                yield self._next_of(sender)
+                yield self._pop_envelope(sender)
 
-    def _next_of(self, sender: NodeId) -> RawEnvelope:
+    def _pop_envelope(self, sender: NodeId) -> RawEnvelope:
         """Take a message of `sender`, and move its queue to the end, so that the next turn starts with another peer."""
-        line = self._envelopes.pop(sender)
-        message = line.popleft()
+        queue = self._envelopes.pop(sender)
+        message = queue.popleft()
         size = len(message.data) + ITEM_BYTES
         self._all_bytes -= size
         self._bytes[sender] -= size
-        if line:
-            self._envelopes[sender] = line
+        if queue:
+            self._envelopes[sender] = queue
         else:
             del self._bytes[sender]
         return message
