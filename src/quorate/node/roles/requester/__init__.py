@@ -1,1 +1,1 @@
-"""A requester's node: takes the jobs of its users to their results."""
+"""The requester role: it drives its users' jobs from submission to result."""

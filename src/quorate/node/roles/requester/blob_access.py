@@ -1,4 +1,4 @@
-"""Decides which peer may download what from a requester's node. A digest is no secret, so it opens nothing alone."""
+"""Decides which peer may download which blob from a requester's node. Knowing a digest does not grant access."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from quorate.node.retention.expiry_index import ExpiryIndex
 
 
 class BlobAccess:
-    """A member gets what its job needs, while that job is open. Everybody gets programs and states of contracts."""
+    """A job's providers may fetch its blobs while it is open. Anybody may fetch the programs and states of
+    contracts."""
 
     def __init__(self, live: Mapping[bytes, JobState], expiry_index: ExpiryIndex, began_ms: int) -> None:
         self._began_ms = began_ms
@@ -23,7 +24,7 @@ class BlobAccess:
         self._needs: dict[bytes, set[Digest]] = {}
         self._jobs = defaultdict[Digest, set[bytes]](set)
         self.locks: set[Digest] = set()
-        """The programs of open jobs that are lists of wheels."""
+        """The digests of open jobs' programs that are lock files, which list wheels."""
 
     def allows(self, peer: NodeId, digest: Digest) -> bool:
         return any(self.jobs_needing(peer, digest)) or self._expiry_index.is_held(digest)
@@ -33,7 +34,7 @@ class BlobAccess:
         return (state.job_id for state in states if state and self._may_work(state, peer))
 
     def _may_work(self, state: JobState, peer: NodeId) -> bool:
-        """A node asks members before it has saved whom. So for a job from before its start, the roster has to do."""
+        """Return whether `peer` works on the job. After a restart its draw may be unsaved, so use the whole roster."""
         if state.roster and state.submitted_ms < self._began_ms:
             return any(entry.provider == peer for entry in state.roster.entries)
         return any(slot.member == peer for one in state.rounds for slot in one.slots)

@@ -1,7 +1,7 @@
-"""Jobs whose hold the ledger has refused, because their requester has too few free credits.
+"""Handles jobs whose escrow the ledger has refused because their requester has too few free credits.
 
-The other jobs of that requester hold credits, and give most of them back when they end. So such a job waits for them,
-as long as its match clock allows. Otherwise it ends with the balance and the amount that it needs.
+The requester's other jobs hold credits, and release most of them when they end. So such a job waits for them, up to its
+timeout for finding providers. Otherwise it fails, with a message that states the balance and the amount needed.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from quorate.node.node import Node
 
 LOOK_S = 0.25
 MARGIN_MS = 2_000
-"""A job ends so long before its match clock, which would name another cause."""
+"""A job fails this long before its timeout, which would report a misleading cause."""
 
 
 class Shortfalls:
@@ -41,7 +41,8 @@ class Shortfalls:
         self._needs: dict[NodeId, dict[bytes, int]] = {}
 
     def refused(self, job: bytes, opening: OpenEscrow, answer: Answer) -> None:
-        """Only the first answer has the amount, with the deposit of a call."""
+        """Queue a refused job. Keep the amount in the first refusal, as only that includes a contract call's
+        deposit."""
         account = opening.agreement.requester
         needed_micro = int(answer.detail) if answer.detail.isdecimal() else escrow_micro(opening.agreement)
         if account not in self._needs:
@@ -52,7 +53,7 @@ class Shortfalls:
         needs = self._needs[account]
         try:
             while needs:
-                # Looked up first: a job that ends meanwhile has then given its credits back.
+                # Count before reading the balance, so that it includes the credits of any job not counted.
                 others = sum(
                     key not in needs and one.value.core.requester == account for key, one in self._live.items()
                 )

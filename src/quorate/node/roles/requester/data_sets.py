@@ -1,6 +1,6 @@
-"""Keeps the data sets of a node's users. The node sees their sizes and their sealed chunks, but no key and no name.
+"""Stores the data sets of a node's users. The node sees their sizes and encrypted chunks, but no keys or names.
 
-`space` is the id of the caller's tenant, or empty for the owner of the node.
+Throughout, `space` is the id of the caller's tenant, or empty for the owner of the node.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from quorate.model.units import Digest
 from quorate.node.transfers.data_set_store import SETS_MAX, DataStore
 
 TENANT_SETS_MAX = SETS_MAX // 8
-"""So that one tenant does not take all places of the node."""
+"""The limit per tenant, so that one tenant cannot use up the node's limit of data sets."""
 ADD_AGAIN = "add the data set again with `quorate data add PATH`, which uploads only what is missing"
 GrantedSpaces = Callable[[Caller, bytes], list[bytes]]
 
 
 class DataHandler:
-    """What the endpoints about data sets do. `granted` names the tenants who have granted a set to a caller."""
+    """Implements the API for data sets. `granted` lists the tenants that have granted a set to a caller."""
 
     def __init__(self, store: DataStore, granted: GrantedSpaces) -> None:
         self._granted = granted
         self._store = store
 
     def space_for(self, caller: Caller, data: Digest) -> bytes:
-        """Whose copy of a set the caller reads: a granted one that is whole, or else the own."""
+        """Return the space from which the caller reads a set: one with a complete, granted copy, or else its own."""
         is_whole = partial(self.is_whole, data=data)
         return next(filter(is_whole, self._granted(caller, data)), caller.space)
 
@@ -88,7 +88,7 @@ class DataHandler:
         return sealed
 
     def require_whole(self, uses: Iterable[DataUse], caller: Caller = OWNER) -> None:
-        """Raises UnknownData unless members could fetch all chunks of these sets."""
+        """Raise UnknownData unless the node has every chunk of these sets, so that providers can fetch them."""
         for use in dict.fromkeys(uses):
             space = self.space_for(caller, use.digest)
             if use.digest not in self._sets_of(space) or self._use(use.digest) != use:

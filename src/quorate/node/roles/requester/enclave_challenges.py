@@ -1,5 +1,5 @@
-"""Carries a client's nonce to the drawn members, and their evidence back. Nothing of it is saved: after a restart the
-client asks again with a new nonce."""
+"""Relays a client's nonce to a job's providers, and their attestation evidence back to the client. Nothing is saved:
+after a restart, the client asks again with a new nonce."""
 
 from __future__ import annotations
 
@@ -20,11 +20,12 @@ from quorate.verify.methods import method_of
 
 AGAIN_MS = 1_000
 STRAGGLERS_MS = 10_000
-"""If enough members have answered, the others have until so long after the question. An enclave may have to start."""
+"""If enough providers have responded, the others get until this long after the request, as an enclave may be
+starting."""
 
 
 class _Gathering(NamedTuple):
-    """One question of a client. `answers` has a place for each member of each agreement."""
+    """One pending client request. `answers` has an entry for each provider of each agreement; `news` signals one."""
 
     nonce: bytes
     answers: dict[tuple[Digest, NodeId], MemberEvidence | None]

@@ -1,4 +1,4 @@
-"""Gathers the signatures for an EVM contract. Each signer of the ledger answers for itself, so each is asked alone."""
+"""Collects the ledger signers' signatures for an EVM contract. Each signer signs and is queried separately."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ _REFUSALS: dict[str, tuple[type[errors.QuorateError], str, str]] = {
 
 @dataclass
 class _Gathering:
-    """The newest answer of each signer. It has a valid signature or a known refusal."""
+    """The latest response of each signer to one request. Each has a valid signature or a known refusal."""
 
     ask: AskEvmSignature
     answers: dict[NodeId, EvmSignatureGiven] = field(default_factory=dict)
@@ -92,7 +92,7 @@ class _Gathering:
 
 
 class EvmHandler:
-    """Belongs to one node. Both questions raise why the signers refuse, and NoNetwork if too few answer."""
+    """Builds EVM receipts and refutations. Both raise the signers' refusal, or NoNetwork if too few respond."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -131,8 +131,8 @@ class EvmHandler:
         return build_evm_receipt(self._node.validator_history, job, given.statement, stdout, signatures)
 
     async def _agreed(self, gathering: _Gathering) -> EvmSignatureGiven:
-        """Waits a round for all signers, because an older contract may know only some of them. A refusal of only some
-        is asked again, because they may be a block behind."""
+        """Return a response that enough signers agree on. Wait a round for all, because an older contract may know only
+        some of them. Retry a refusal that is not unanimous, because those signers may be a block behind."""
         for number in range(ROUNDS):
             self._node.put(partial(self._ask, gathering))
             await set_within(gathering.all_agree, 1000 * ROUND_S)
@@ -169,7 +169,7 @@ class EvmHandler:
 
 
 def _paid_result(state: JobState) -> Digest:
-    """The digest of the result. Raises what this node knows against a receipt, so it never shows a private job."""
+    """Return the digest of the result. Raise if the job cannot have a receipt, so that a private job is never sent."""
     if unfit := unfit_for_evm(state.value.core):
         raise _refusal(unfit)
     if not state.ended_ms:

@@ -1,4 +1,4 @@
-"""Sends small blobs along with a brief. That saves a member the round trip of asking for them."""
+"""Sends small blobs together with a job's description (its *brief*), which saves a provider a round trip."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ SCRIPTS_MAX = 16
 
 
 class InlineBlobs:
-    """An input goes along each time, and a program the first time. A member that lacks a blob still asks for it."""
+    """Sends a job's input every time, and a program only the first time. A provider still requests any blob it
+    lacks."""
 
     def __init__(self, blobs: Blobs) -> None:
         self._blobs = blobs
@@ -31,10 +32,11 @@ class InlineBlobs:
         self._scripts = FIFOCache[Digest, bytes](SCRIPTS_MAX)
 
     def keep_script(self, job: Job, submitted: Mapping[Digest, bytes]) -> None:
-        """Let the input of a script go along although its starter makes it larger. That of a public job does not,
-        because the jury of a third party may need the copies on the members' disks."""
+        """Mark a script's input for inlining, although the script's startup code puts it over the usual size limit.
+        Skip public jobs, because a third party's jury may need the copies that a download leaves on the providers'
+        disks."""
         if job.core.resources.bandwidth_bytes_per_s:
-            return  # only a download keeps to that limit
+            return  # only a download respects the bandwidth limit
         data = submitted.get(job.input_digest, b"")
         is_sealed_script = job.core.input_media == RUN_INPUT and tier_of(job.core).wraps_keys
         if is_sealed_script and INLINE_BLOB_BYTES_MAX < len(data) <= PIECED_BLOB_BYTES_MAX:
@@ -48,7 +50,7 @@ class InlineBlobs:
         else:
             self._send(job.input_digest, briefs, turn)
         if job.core.call:
-            return  # an inline blob stays in memory, and the members of a contract need its program on disk
+            return  # an inline blob stays in memory, but a contract's providers need its program on disk
         program = job.core.module_blobs[0]
         if first := [brief for brief in briefs if (brief.to, program) not in self._programs_sent]:
             if len(self._programs_sent) >= SENT_MAX:

@@ -1,9 +1,9 @@
-"""Leaves an encrypted copy of each paid job with one of its providers, and takes the copies back after a restore.
+"""Stores an encrypted copy of each paid job with one of its providers, and fetches the copies back after a restore.
 
-A copy has the job's state, the rows that its receipt needs, and small results; the members have the large ones anyway.
-A job is copied before the ledger is asked to pay for it, and again with its settlement, which the ledger repeats for
-only a day. Copies travel in batches, because jobs share most signatures. If all members name the same result, the first
-copy travels while the result does.
+A copy has the job's state, the rows that its receipt needs, and small results; providers keep large ones anyway. A job
+is copied before its payment is requested, and again with its settlement, which the ledger resends for only a day.
+Copies are sent in batches, because jobs share most signatures. If all providers reveal the same result, the first copy
+is sent early, while the result is still being downloaded.
 """
 
 from __future__ import annotations
@@ -58,15 +58,16 @@ PAYMENT_WAIT_MS = 3_000
 RESULT_BYTES_MAX = 64 * KIB
 BATCH_BYTES = 256 * KIB
 REFUSED_MS = 60_000
-"""A provider that has not kept a copy is sent none for so long."""
+"""After a provider fails to store a copy, it is sent none for this long."""
 RETRY_REFUSED_MS = 10 * REFUSED_MS
-"""A longer refusal probably means a spent quota, and then all jobs of the day would wait in memory."""
+"""How long refused copies are retried. A longer refusal suggests a spent quota, and jobs would pile up in memory."""
 RETRIES_AT_ONCE = 100
 SHARED_ROWS_MS = 30 * 60_000
-"""For so long, later copies rely on a row that a provider has. It keeps each copy an hour longer for that."""
+"""For this long, later copies omit a row that the provider already has. It keeps each copy an hour longer for that."""
 SHARED_ROWS_MAX = 20_000
 RECENT_MS = 60_000
-"""A copy relies on earlier ones only for so long after its provider's reveal, which showed that it has its store."""
+"""A copy may refer to earlier ones only this long after the provider's reveal, which proved that its store is
+intact."""
 FIRST_COPIES_MAX = 2_000
 _WANTED = ("service", b"job copies wanted until")
 _UNCOPIED = "job_uncopied"
@@ -76,7 +77,7 @@ _STAGES = ("delivering", "settling", "done")
 
 
 class JobCopies:
-    """It does nothing unless it `is_enabled`, because the nodes of a local network share one disk."""
+    """Sends and restores job copies. `is_enabled` is false in a local network, whose nodes share one disk."""
 
     def __init__(
         self, node: Node, jobs: Machines[JobState, JobEvent, Effect], large_results: LargeResults, home: Path | None
@@ -93,7 +94,7 @@ class JobCopies:
         self._refused_until_ms: dict[NodeId, int] = {}
         self._requests = PeerRequests[JobCopyNews](node, AGAIN_S)
         self._requests.listen(JobCopyNews, lambda news: news.nonce)
-        # The keys of both begin with the result of `_identify_store`.
+        # The first part of the keys of both caches is the result of `_identify_store`.
         self._shared_rows: TTLCache[tuple[bytes, Thing], Digest] = TTLCache(SHARED_ROWS_MAX, SHARED_ROWS_MS, node.now)
         self._first_copies: TTLCache[tuple[bytes, bytes], JobState] = TTLCache(FIRST_COPIES_MAX, RECENT_MS, node.now)
         self._former_tenants: dict[bytes, str] = {}
@@ -106,7 +107,7 @@ class JobCopies:
 
     @property
     def _is_trimming(self) -> bool:
-        """Until the upgrade, release 0.5.0 may have to restore from the copies."""
+        """Whether copies may omit redundant data. Release 0.5.0 cannot restore those, so this needs the upgrade."""
         return rules_among([self._node.members.protocol]).trims_copies
 
     def restore(self, turn: Turn) -> None:
@@ -141,7 +142,7 @@ class JobCopies:
         return job in self._may_pay and not self._may_pay[job].is_set()
 
     async def await_copy(self, job: bytes) -> None:
-        """Wait until a provider has saved the job, none takes it, or the payment has waited long enough."""
+        """Wait until a provider has saved the job's copy, none accepts it, or `PAYMENT_WAIT_MS` has passed."""
         if self.delays_payment(job):
             await set_within(self._may_pay[job], PAYMENT_WAIT_MS)
 
@@ -157,11 +158,11 @@ class JobCopies:
                 self._enqueue(job)
 
     def _enqueue(self, job: bytes) -> None:
-        """Each provider has its own queue, so that a slow one delays only its own jobs."""
+        """Queue a job for copying. Each provider has its own queue, so that a slow one delays only its own jobs."""
         state = self._jobs.get(job)
         provider = self._choose_provider(state) if state else None
         if provider is None and state and state.stage == "delivering":
-            self._may_pay.pop(job, None)  # it gets another chance with its result
+            self._may_pay.pop(job, None)  # retried when its result has arrived
             return
         if provider is None:
             self._warn("none of its providers takes one")
@@ -184,7 +185,7 @@ class JobCopies:
         node = self._node
         reached = set(node.contacts.list_reachable(_collect_members(state)))
         willing = {one for one in reached if self._refused_until_ms.get(one, 0) <= node.now()}
-        # A member that has dropped out of the job is likely to be silent now too.
+        # Prefer providers that revealed a result: one that dropped out of the job is probably still offline.
         return min(willing & {slot.member for slot in state.current.live if slot.opening} or willing, default=None)
 
     def _finish(self, job: bytes, *, is_final: bool) -> None:
@@ -224,10 +225,10 @@ class JobCopies:
         return batch, states
 
     def _identify_store(self, state: JobState, provider: NodeId) -> bytes:
-        """Return the offer under which the provider has just worked, or nothing if the copy must stand alone.
+        """Return an id for the provider's store, or b"" if the copy must be self-contained.
 
-        A provider works only under offers that its present store has made. So it still has the earlier copies that it
-        took under the same offer.
+        The id is the offer under which the provider has just worked. A provider works only under offers from its
+        current store, so it still has the earlier copies that it accepted under the same offer.
         """
         slot = find_slot(state.current, provider) if self._is_trimming and state.rounds else None
         if slot is None or state.roster is None or self._node.now() > slot.opened_ms + RECENT_MS:
@@ -258,10 +259,8 @@ class JobCopies:
         self._add_rows(state, store, batch)
 
     def _add_name(self, job: bytes, batch: Batch) -> None:
-        """Add the file in which the client of this home keeps the job's name, because it is lost with the same disk.
-
-        As in a backup, the node only carries the file. It never lists the job under that name.
-        """
+        """Add the client's file with the job's name, which would be lost with the same disk. As in a backup, the node
+        only transports this file, and never lists the job under that name."""
         if self._names_folder:
             with contextlib.suppress(QuorateError):  # A tenant's job has no such file.
                 batch.names[job.hex()] = read_secret(self._names_folder / job.hex())
@@ -279,7 +278,7 @@ class JobCopies:
                 batch.rows[thing] = row
 
     async def _send(self, provider: NodeId, batch: Batch, states: list[JobState]) -> bool:
-        """Return False if another provider should be asked."""
+        """Encrypt and send a batch. Return False if another provider should be tried."""
         sealed = self._key.seal(_PURPOSE, pack(batch))
         if len(sealed) > COPY_BYTES_MAX:
             self._warn("its evidence is too large")
@@ -305,7 +304,7 @@ class JobCopies:
     # After a restore
 
     async def _take_all_back(self, *, is_restored: bool) -> None:
-        """Ask each member that appears while it may still have copies."""
+        """After a restore, request the copies from each member that connects, for as long as copies are kept."""
         node = self._node
         now_ms = node.ports.clock.now_ms
         until_ms = int.from_bytes(node.ports.store.load(*_WANTED) or b"")
@@ -335,7 +334,7 @@ class JobCopies:
             pause_s = min(2 * pause_s, REFUSED_MS // 1000)
 
     async def _read_copies(self, provider: NodeId, after: bytes, found: FoundJobs) -> bytes | None:
-        """Add the latest state of each job to `found`. Return where to continue if the provider falls silent."""
+        """Read a provider's copies into `found`. Return where to resume after a timeout, or None when finished."""
         while news := await self._requests.ask(Outgoing(provider, AskJobCopy(after)), after, REQUEST_S):
             if not news.is_kept or blob_digest(news.sealed) <= after:
                 return None
@@ -360,7 +359,7 @@ class JobCopies:
 
     def _restore_names(self, names: dict[str, bytes]) -> None:
         if folder := self._names_folder:
-            with contextlib.suppress(QuorateError):  # A job must come back even if its name cannot be written.
+            with contextlib.suppress(QuorateError):  # A job must be restored even if its name cannot be written.
                 write_secrets(folder, {job: name for job, name in names.items() if not (folder / job).exists()})
 
     def _select_missing_rows(self, batch: Batch) -> dict[Thing, bytes]:
@@ -371,10 +370,11 @@ class JobCopies:
         return known is None or known.stage != "done" or known.settlement is None or known.detail == ABANDONED
 
     async def _bring_back(self, state: JobState, provider: NodeId) -> bool:
-        """Return whether the job and its results are here. Its receipt does not wait for a member that is away."""
-        if state.job_id in self._jobs.live:  # the backup's own state ends first
+        """Restore a job, even if some blobs are still unavailable. Return whether the job and its blobs are
+        complete."""
+        if state.job_id in self._jobs.live:  # wait until the job as restored from the backup has ended
             return False
-        # A job belongs to its signer's tenant, and a key that the backup does not know could join another one.
+        # A job belongs to its signer's tenant. Wait if the restored store has that key in no or another tenant.
         tenant = self._former_tenants[state.job_id]
         if tenant and self.name_tenant(state.job.signer) != tenant:
             text = f"the jobs of {state.job.signer.hex()[:8]} come back if that key joins {tenant} within two days"
@@ -426,8 +426,8 @@ def _collect_members(state: JobState) -> set[NodeId]:
     return {slot.member for past in state.rounds for slot in past.slots}
 
 
-# What the copies of jobs contain, and how a job's state is put together from them. From protocol 13 on, a copy
-# leaves out the offers that no receipt shows, and what its provider has in earlier copies.
+# The format of job copies, and how a job's state is rebuilt from them. From protocol 13 on, a copy omits the offers
+# that its receipt does not show, and the data that the provider already has in earlier copies.
 
 
 class Update(msgspec.Struct, frozen=True):
@@ -461,7 +461,7 @@ class FoundJobs:
     _updates: dict[bytes, Update] = field(default_factory=dict)
 
     def add(self, batch: Batch) -> list[JobState]:
-        """Return the states that the batch has in full."""
+        """Merge a batch into `latest`, and return the states that it contains in full and not as updates."""
         states = [unpack(row, JobState) for row in batch.states]
         for row, state in zip(batch.states, states, strict=True):
             self._note(state)
@@ -491,7 +491,7 @@ def build_update(base: JobState, state: JobState) -> Update:
 
 
 def narrow_roster(state: JobState) -> JobState:
-    """Return the state with only those candidates whose offers its receipt shows. It serves only to list its needs."""
+    """Return the state with its roster reduced to the drawn providers, for listing only the rows its receipt needs."""
     if state.roster is None:
         return state
     drawn = list_drawn_members(state)
@@ -500,10 +500,10 @@ def narrow_roster(state: JobState) -> JobState:
 
 
 def list_early_holders(state: JobState) -> tuple[NodeId, ...]:
-    """Return the members that can keep the job's copy before its result has arrived.
+    """Return the providers that can store the job's copy before its result has arrived.
 
-    If all have revealed the same result, the verdict is final, and each of them has saved what the copy lacks.
-    Sealed results differ between members. A restored node could then acknowledge a second one, which costs its bond.
+    If all revealed the same result, the verdict is final, and each has saved what the copy lacks. Encrypted results
+    differ between providers, so a restored node could acknowledge a second one, which would cost its bond.
     """
     if state.stage != "delivering" or state.settlement or state.current.tally is None:
         return ()

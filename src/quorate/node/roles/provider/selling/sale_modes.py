@@ -1,4 +1,4 @@
-"""Joins a provider with the ways to buy that need more than a price: stoppable, reserved and friend."""
+"""Handles the modes of sale that need more than a price: stoppable jobs, reserved machines, and work for friends."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorate.node.roles.provider.selling.slot_scheduler import SlotScheduler
 
 
 class SaleModes:
-    """Call `open` when the provider has its slots. `standing` gives its standing offer."""
+    """A provider's modes of sale. `standing` returns its standing offer. Call `open` once its slots are ready."""
 
     _holds: SlotScheduler
 
@@ -41,7 +41,7 @@ class SaleModes:
         holds.kept, holds.reservation_of = self.bookings.kept, self.bookings.of_job
 
     def refusal(self, state: LeaseState) -> str:
-        """Why a checked assignment is not taken, or an empty text."""
+        """Return why a validated assignment is refused, or "" if it is accepted."""
         return self.bookings.refusal(state) or self.friend_sales.take(state)
 
     def _stoppable(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
@@ -51,7 +51,7 @@ class SaleModes:
         return self.bookings.answer(ask, seller.offer)
 
     def _friend(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
-        """The price of a function is checked with the assignment, because an ask does not name its sizes."""
+        """Price a friend's request at zero if it is within the credit. A function call is checked at its assignment."""
         offer = seller.offer
         most_micro = price_at_most(in_tiers(offer.prices, offer, ask.wanted.privacy), ask.wanted.fuel)
         calls = any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions)

@@ -25,11 +25,11 @@ CANCELLED = Execution(status=RunStatus.CANCELLED)
 
 
 class NoSlot(Exception):
-    """The job gives up its place here, and pays nothing. The text goes to the requester's side."""
+    """The job gets no slot or loses it, and is not billed. The message is sent to the requester."""
 
 
 class SlotScheduler:
-    """`kept` has the reservations of this provider, each for as long as it is paid."""
+    """Assigns slots to jobs. `kept` returns the provider's active reservations. A *firm* job cannot be preempted."""
 
     def __init__(self, node: Node, arrays: Arrays) -> None:
         self.kept: Callable[[], Mapping[bytes, Hold]] = dict
@@ -46,17 +46,17 @@ class SlotScheduler:
         )
 
     def takes_stoppable(self) -> bool:
-        """Whether one more stoppable job would start, now or after other stoppable ones."""
+        """Return whether one more stoppable job could start, now or after the other stoppable jobs."""
         others = [job for job in self._jobs.values() if not job.is_stoppable]
         jobs, now_ms = [*others, SlotUser(b"", True, b"", 1, 0)], self._node.ports.clock.now_ms()
         return b"" in moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not self._node.drain.takes_work).start
 
     async def run(self, task: Task, state: LeaseState) -> Execution:
-        """Like `Engine.run`. A stopped run ends with its last save. Raises NoSlot."""
+        """Run a lease's task like `Engine.run`, or raise NoSlot. A preempted run returns its last saved state."""
         return await self.run_job(task, state.job.core, lambda: self.reservation_of(state))
 
     async def run_job(self, task: Task, core: JobCore, reserved: Callable[[], bytes] = bytes) -> Execution:
-        """The same without a lease. The owner's jobs come here, so that they take no slot that somebody has paid."""
+        """Like `run`, without a lease. The owner's own jobs use this, so that they take no slot that was paid for."""
         key, kind = task.id, core.buy.hold.kind if core.buy else FIRM.kind
         reservation = (reserved() or b"over") if kind == "reserved" else b""
         job = SlotUser(key, kind == "stoppable", reservation, core.elements, core.run_ms_most)
@@ -76,7 +76,7 @@ class SlotScheduler:
             self._deal()
 
     def cancel(self, key: bytes) -> None:
-        """Ends the wait of a job, also of one that has got its slot and not noticed it yet."""
+        """Cancel a waiting job, even if it was just granted a slot and has not resumed yet."""
         if key in self._waiting:
             self._answer(key, None)
             self._waiting[key] = asyncio.get_running_loop().create_future()
@@ -105,7 +105,7 @@ class SlotScheduler:
         return refusal is not None
 
     async def _poll(self) -> None:
-        """Reservations begin and end by the clock, and the operator may drain the node."""
+        """Reschedule periodically, because reservations begin and end over time, and the node may be drained."""
         while self._waiting or self._notices:
             await asyncio.sleep(LOOK_S)
             self._deal()
@@ -113,7 +113,7 @@ class SlotScheduler:
 
     def _deal(self) -> None:
         if not self._waiting and not self._notices:
-            return  # only firm jobs run, and the pool orders them
+            return  # only firm jobs are running, and the worker pool queues them
         node = self._node
         jobs, now_ms = list(self._jobs.values()), node.ports.clock.now_ms()
         found = moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not node.drain.takes_work)
@@ -129,7 +129,7 @@ class SlotScheduler:
     async def _run_until_stopped(self, task: Task, core: JobCore) -> Execution:
         key, saves, saved = task.id, Saves(), asyncio.Event()
         stopper = asyncio.create_task(self._stop(key, core, saves, saved))
-        if method_of(core.proof).places == 1:  # a save that went to another member would be a copied vote
+        if method_of(core.proof).places == 1:  # with several providers, resuming from another's save copies its vote
             task = replace(task, saves=saves)
         try:
             execution = await self._arrays.run(task, core.run_ms_most, self._jobs[key].slots)
