@@ -46,10 +46,10 @@ class Shortfalls:
         account = opening.agreement.requester
         needed_micro = int(answer.detail) if answer.detail.isdecimal() else escrow_micro(opening.agreement)
         if account not in self._needs:
-            self._node.spawn_contained(job, self._attend(account))
+            self._node.spawn_contained(job, self._poll_balance(account))
         self._needs.setdefault(account, {}).setdefault(job, needed_micro)
 
-    async def _attend(self, account: NodeId) -> None:
+    async def _poll_balance(self, account: NodeId) -> None:
         needs = self._needs[account]
         try:
             while needs:
@@ -65,8 +65,8 @@ class Shortfalls:
         finally:
             del self._needs[account]
 
-    def _decide(self, needs: dict[bytes, int], has: Holdings, others: int) -> None:
-        free_micro, posted = int(has.balance_micro), {one.key for one in self._node.transactions.pending.values()}
+    def _decide(self, needs: dict[bytes, int], funds: Holdings, others: int) -> None:
+        free_micro, posted = int(funds.balance_micro), {one.key for one in self._node.transactions.pending.values()}
         for job, needed_micro in list(needs.items()):
             if (state := self._live.get(job)) is None or state.stage != "escrow" or job in posted:
                 continue
@@ -74,20 +74,22 @@ class Shortfalls:
                 free_micro -= needed_micro
                 others += 1
                 status = CREDITS_BACK
-                said = ""
+                detail = ""
             elif state.ended_ms or not others or self._node.now() + MARGIN_MS > phase_deadline(state):
-                status, said = Status.BALANCE_TOO_LOW, self._said(state, needed_micro, has, others)
+                status, detail = Status.BALANCE_TOO_LOW, self._said(state, needed_micro, funds, others)
             else:
                 continue
             del needs[job]
-            self._node.put(partial(self._step, job, TransactionRefused("open_escrow", status, said)))
+            self._node.put(partial(self._step, job, TransactionRefused("open_escrow", status, detail)))
 
-    def _said(self, state: JobState, needed_micro: int, has: Holdings, others: int) -> str:
-        room_micro = has.balance_micro - state.terms.bond_micro
+    def _said(self, state: JobState, needed_micro: int, funds: Holdings, others: int) -> str:
+        room_micro = funds.balance_micro - state.terms.bond_micro
         fixes = [
             f"pass a --budget of at most {room_micro} (micro-credits)" if room_micro > 0 else "pass a lower --budget"
         ]
         fixes += ["wait until your other jobs release the credits that they hold"] * bool(others)
-        fixes.append(advise_getting_credits(has.name or state.value.core.requester.hex()))
-        said = f"the job needs {in_credits(needed_micro)} while it runs, and {in_credits(has.balance_micro)} are free"
-        return f"{said}{FIX}{', or '.join(fixes)}"
+        fixes.append(advise_getting_credits(funds.name or state.value.core.requester.hex()))
+        detail = (
+            f"the job needs {in_credits(needed_micro)} while it runs, and {in_credits(funds.balance_micro)} are free"
+        )
+        return f"{detail}{FIX}{', or '.join(fixes)}"

@@ -94,8 +94,8 @@ class DataHandler:
             if use.digest not in self._sets_of(space) or self._use(use.digest) != use:
                 raise _unknown(use.digest)
             if missing := self._store.missing(use, space):
-                what = f"chunk {missing[0]} of data set {use.digest.hex()[:16]} is missing at the node"
-                raise UnknownData(what, field="data", fix=ADD_AGAIN)
+                message = f"chunk {missing[0]} of data set {use.digest.hex()[:16]} is missing at the node"
+                raise UnknownData(message, field="data", fix=ADD_AGAIN)
 
     def _use(self, data: Digest) -> DataUse:
         return DataUse(digest=data, size_bytes=self._store.sets[data].size_bytes)

@@ -39,28 +39,28 @@ class EvidenceHandler:
         self._open: dict[object, _Gathering] = {}
 
     def take(self, sender: NodeId, found: MemberEvidence) -> None:
-        for asked in self._open.values():
-            if asked.nonce == found.nonce and found.member == sender and (found.agreement, sender) in asked.answers:
-                asked.answers[found.agreement, sender] = found
-                asked.news.set()
+        for pending in self._open.values():
+            if pending.nonce == found.nonce and found.member == sender and (found.agreement, sender) in pending.answers:
+                pending.answers[found.agreement, sender] = found
+                pending.news.set()
 
     async def gather(self, order: EvidenceOrder) -> GatheredEvidence:
         states = self._waiting(dict.fromkeys(order.jobs))
         places = [(state.agreement_id, member) for state in states for member in list_drawn_members(state)]
-        asked = self._open[ticket := object()] = _Gathering(order.nonce, dict.fromkeys(places), asyncio.Event())
+        pending = self._open[ticket := object()] = _Gathering(order.nonce, dict.fromkeys(places), asyncio.Event())
         began = again = int(self._node.now())
         try:
             while True:
                 now, states = self._node.now(), self._waiting(state.job_id for state in states)
-                lacking = [state for state in states if self._lacks(state, asked, now - began)]
+                lacking = [state for state in states if self._lacks(state, pending, now - began)]
                 if not lacking or now >= began + order.wait_ms:
-                    found = tuple(filter(None, asked.answers.values()))
+                    found = tuple(filter(None, pending.answers.values()))
                     return GatheredEvidence(tuple(state.job_id for state in states), found)
                 if now >= again:
                     again = now + AGAIN_MS
-                    self._node.put(partial(self._ask, lacking, asked))
-                asked.news.clear()
-                await set_within(asked.news, again - now)
+                    self._node.put(partial(self._ask, lacking, pending))
+                pending.news.clear()
+                await set_within(pending.news, again - now)
         finally:
             del self._open[ticket]
 
@@ -68,17 +68,17 @@ class EvidenceHandler:
         states = filter(None, map(self._jobs.get, jobs))
         return [state for state in states if state.stage == "wraps" and state.terms.attested]
 
-    def _lacks(self, state: JobState, asked: _Gathering, waited_ms: int) -> bool:
-        silent = _silent(state, asked)
+    def _lacks(self, state: JobState, pending: _Gathering, waited_ms: int) -> bool:
+        silent = _list_silent(state, pending)
         if len(list_drawn_members(state)) - len(silent) < method_of(state.terms.proof).least:
             return True
         return waited_ms < STRAGGLERS_MS and not self._node.peers().isdisjoint(silent)
 
-    def _ask(self, states: list[JobState], asked: _Gathering, turn: Turn) -> None:
+    def _ask(self, states: list[JobState], pending: _Gathering, turn: Turn) -> None:
         for state in states:
-            for member in _silent(state, asked):
-                turn.send(member, build_challenge(state, asked.nonce), after_save=False)
+            for member in _list_silent(state, pending):
+                turn.send(member, build_challenge(state, pending.nonce), after_save=False)
 
 
-def _silent(state: JobState, asked: _Gathering) -> list[NodeId]:
-    return [member for member in list_drawn_members(state) if asked.answers[state.agreement_id, member] is None]
+def _list_silent(state: JobState, pending: _Gathering) -> list[NodeId]:
+    return [member for member in list_drawn_members(state) if pending.answers[state.agreement_id, member] is None]

@@ -97,7 +97,7 @@ class EvmHandler:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._open: dict[bytes, _Gathering] = {}
-        node.read(EvmSignatureGiven, self._given)
+        node.read(EvmSignatureGiven, self._on_signature)
 
     async def receipt(self, state: JobState) -> EvmReceipt:
         result = await self._node.ports.blobs.get(_paid_result(state))
@@ -114,23 +114,23 @@ class EvmHandler:
                 limit=limit,
                 fix=fix,
             )
-        return await self._gathered(state.job_id, EvmExhibit(state.job.body, result))
+        return await self._gather_receipt(state.job_id, EvmExhibit(state.job.body, result))
 
     async def refutation(self, job: JobId) -> EvmReceipt:
-        return await self._gathered(job, None)
+        return await self._gather_receipt(job, None)
 
-    async def _gathered(self, job: JobId, exhibit: EvmExhibit | None) -> EvmReceipt:
-        ask = AskEvmSignature(self._node.ports.entropy.draw(DIGEST_BYTES), job, exhibit)
-        gathering = self._open[ask.nonce] = _Gathering(ask)
+    async def _gather_receipt(self, job: JobId, exhibit: EvmExhibit | None) -> EvmReceipt:
+        request = AskEvmSignature(self._node.ports.entropy.draw(DIGEST_BYTES), job, exhibit)
+        gathering = self._open[request.nonce] = _Gathering(request)
         try:
-            given = await self._agreed(gathering)
+            given = await self._await_agreement(gathering)
         finally:
-            del self._open[ask.nonce]
+            del self._open[request.nonce]
         signatures = [EvmSignature(key, gathering.answers[key].signature) for key in gathering.alike(given)]
         stdout = decode(exhibit.result, Output).stdout if exhibit else b""
         return build_evm_receipt(self._node.validator_history, job, given.statement, stdout, signatures)
 
-    async def _agreed(self, gathering: _Gathering) -> EvmSignatureGiven:
+    async def _await_agreement(self, gathering: _Gathering) -> EvmSignatureGiven:
         """Return a response that enough signers agree on. Wait a round for all, because an older contract may know only
         some of them. Retry a refusal that is not unanimous, because those signers may be a block behind."""
         for number in range(ROUNDS):
@@ -153,7 +153,7 @@ class EvmHandler:
             if signer not in gathering.answers or gathering.answers[signer].refusal:
                 turn.send(signer, gathering.ask, after_save=False)
 
-    def _given(self, message: Message, turn: Turn) -> None:
+    def _on_signature(self, message: Message, turn: Turn) -> None:
         given, signers = decode(message.body, EvmSignatureGiven), self._node.validator_history.newest
         gathering = self._open.get(given.nonce)
         if gathering is None or message.sender not in signers.accounts:

@@ -93,7 +93,7 @@ class JobCopies:
         self._queues: dict[NodeId, deque[bytes]] = {}
         self._refused_until_ms: dict[NodeId, int] = {}
         self._requests = PeerRequests[JobCopyNews](node, AGAIN_S)
-        self._requests.listen(JobCopyNews, lambda news: news.nonce)
+        self._requests.listen(JobCopyNews, lambda response: response.nonce)
         # The first part of the keys of both caches is the result of `_identify_store`.
         self._shared_rows: TTLCache[tuple[bytes, Thing], Digest] = TTLCache(SHARED_ROWS_MAX, SHARED_ROWS_MS, node.now)
         self._first_copies: TTLCache[tuple[bytes, bytes], JobState] = TTLCache(FIRST_COPIES_MAX, RECENT_MS, node.now)
@@ -114,7 +114,7 @@ class JobCopies:
         if self.is_enabled:
             self._settled += (job for job, _ in self._node.ports.store.scan(_UNCOPIED))
             self._node.spawn_contained(self._node.node_id, self._keep_copying())
-            self._node.spawn(self._take_all_back(is_restored=self._node.drain.is_recovering))
+            self._node.spawn(self._restore_all(is_restored=self._node.drain.is_recovering))
 
     def note_state(self, state: JobState, turn: Turn) -> None:
         job = state.job_id
@@ -283,10 +283,10 @@ class JobCopies:
         if len(sealed) > COPY_BYTES_MAX:
             self._warn("its evidence is too large")
             return True
-        news = await self._requests.ask(Outgoing(provider, KeepJobCopy(sealed)), blob_digest(sealed), REQUEST_S)
-        if news and news.is_kept:
+        response = await self._requests.ask(Outgoing(provider, KeepJobCopy(sealed)), blob_digest(sealed), REQUEST_S)
+        if response and response.is_kept:
             self._note_kept(provider, batch, states)
-        return bool(news and news.is_kept)
+        return bool(response and response.is_kept)
 
     def _note_kept(self, provider: NodeId, batch: Batch, states: list[JobState]) -> None:
         stores = [self._identify_store(state, provider) for state in states]
@@ -303,7 +303,7 @@ class JobCopies:
 
     # After a restore
 
-    async def _take_all_back(self, *, is_restored: bool) -> None:
+    async def _restore_all(self, *, is_restored: bool) -> None:
         """After a restore, request the copies from each member that connects, for as long as copies are kept."""
         node = self._node
         now_ms = node.ports.clock.now_ms
@@ -317,10 +317,10 @@ class JobCopies:
             for peer in sorted(node.peers() - asked) if self.is_in_force else ():
                 if (member := node.members.get(peer)) and member.role not in ("sequencer", "validator"):
                     asked.add(peer)
-                    node.spawn_contained(peer, self._take_back(peer, until_ms))
+                    node.spawn_contained(peer, self._restore_from(peer, until_ms))
             await asyncio.sleep(PAUSE_S)
 
-    async def _take_back(self, provider: NodeId, until_ms: int) -> None:
+    async def _restore_from(self, provider: NodeId, until_ms: int) -> None:
         after: bytes | None = NO_ID
         found = FoundJobs()
         pause_s = PAUSE_S
@@ -328,22 +328,22 @@ class JobCopies:
             if after:
                 after = await self._read_copies(provider, after, found)
             for state in list(found.latest.values()):
-                if await self._bring_back(state, provider):
+                if await self._restore_job(state, provider):
                     del found.latest[state.job_id]
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, REFUSED_MS // 1000)
 
     async def _read_copies(self, provider: NodeId, after: bytes, found: FoundJobs) -> bytes | None:
         """Read a provider's copies into `found`. Return where to resume after a timeout, or None when finished."""
-        while news := await self._requests.ask(Outgoing(provider, AskJobCopy(after)), after, REQUEST_S):
-            if not news.is_kept or blob_digest(news.sealed) <= after:
+        while response := await self._requests.ask(Outgoing(provider, AskJobCopy(after)), after, REQUEST_S):
+            if not response.is_kept or blob_digest(response.sealed) <= after:
                 return None
-            after = blob_digest(news.sealed)
+            after = blob_digest(response.sealed)
             try:
-                batch = unpack(self._key.open(_PURPOSE, news.sealed), Batch)
+                batch = unpack(self._key.open(_PURPOSE, response.sealed), Batch)
             except BadSeal:
-                fault = BadSeal("a provider has returned a damaged copy of this node's jobs", field="copy")
-                self._node.fault_log.note(provider, fault)
+                error = BadSeal("a provider has returned a damaged copy of this node's jobs", field="copy")
+                self._node.fault_log.note(provider, error)
                 return None
             if batch.names:
                 await asyncio.to_thread(self._restore_names, batch.names)
@@ -369,7 +369,7 @@ class JobCopies:
         known = self._jobs.get(job)
         return known is None or known.stage != "done" or known.settlement is None or known.detail == ABANDONED
 
-    async def _bring_back(self, state: JobState, provider: NodeId) -> bool:
+    async def _restore_job(self, state: JobState, provider: NodeId) -> bool:
         """Restore a job, even if some blobs are still unavailable. Return whether the job and its blobs are
         complete."""
         if state.job_id in self._jobs.live:  # wait until the job as restored from the backup has ended

@@ -53,6 +53,6 @@ class SaleModes:
     def _friend(self, ask: Ask, seller: Seller, turn: Turn) -> Offer | str:
         """Price a friend's request at zero if it is within the credit. A function call is checked at its assignment."""
         offer = seller.offer
-        most_micro = price_at_most(in_tiers(offer.prices, offer, ask.wanted.privacy), ask.wanted.fuel)
+        max_micro = price_at_most(in_tiers(offer.prices, offer, ask.wanted.privacy), ask.wanted.fuel)
         calls = any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions)
-        return self.friend_sales.refusal(ask.node, 0 if calls else most_micro) or for_nothing(offer)
+        return self.friend_sales.refusal(ask.node, 0 if calls else max_micro) or for_nothing(offer)

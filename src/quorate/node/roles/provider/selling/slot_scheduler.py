@@ -38,7 +38,7 @@ class SlotScheduler:
         self._jobs: dict[bytes, SlotUser] = {}
         self._waiting: dict[bytes, asyncio.Future[str | None]] = {}
         self._notices: dict[bytes, asyncio.Future[StopCause]] = {}
-        self._is_looking = False
+        self._is_polling = False
 
     def free_for(self, wanted: Hold) -> int:
         return free_for(
@@ -63,7 +63,7 @@ class SlotScheduler:
         try:
             if job.is_firm and not self.kept():
                 self._begin(job, min(core.elements, self._arrays.slots))
-                self._deal()
+                self._reschedule()
                 return await self._arrays.run(task, job.run_ms)
             if not await self._wait_for_slots(job):
                 return CANCELLED
@@ -73,7 +73,7 @@ class SlotScheduler:
         finally:
             for table in (self._jobs, self._waiting, self._notices):
                 table.pop(key, None)
-            self._deal()
+            self._reschedule()
 
     def cancel(self, key: bytes) -> None:
         """Cancel a waiting job, even if it was just granted a slot and has not resumed yet."""
@@ -94,9 +94,9 @@ class SlotScheduler:
         self._jobs[job.key], self._waiting[job.key] = job, loop.create_future()
         if not job.is_firm:
             self._notices[job.key] = loop.create_future()
-        self._deal()
-        if not self._is_looking:
-            self._is_looking = True
+        self._reschedule()
+        if not self._is_polling:
+            self._is_polling = True
             self._node.spawn(self._poll())
         await self._waiting[job.key]
         refusal = self._waiting.pop(job.key).result()
@@ -108,10 +108,10 @@ class SlotScheduler:
         """Reschedule periodically, because reservations begin and end over time, and the node may be drained."""
         while self._waiting or self._notices:
             await asyncio.sleep(LOOK_S)
-            self._deal()
-        self._is_looking = False
+            self._reschedule()
+        self._is_polling = False
 
-    def _deal(self) -> None:
+    def _reschedule(self) -> None:
         if not self._waiting and not self._notices:
             return  # only firm jobs are running, and the worker pool queues them
         node = self._node
