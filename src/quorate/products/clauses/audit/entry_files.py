@@ -1,4 +1,4 @@
-"""Which files an entry names, and the entry in a few words."""
+"""Lists the files that a log entry refers to, and summarizes the entry in one line."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def date_of(at_ms: int) -> str:
 
 
 def kept_files(entry: Entry) -> tuple[FileName, ...]:
-    """The files that lie beside the log for this entry. Programs are left out, because they belong to their clause."""
+    """Return the files that are stored for this entry. Programs are left out, because they belong to their clause."""
     named: tuple[FileName | None, ...] = ()
     match entry:
         case kinds.LogOpened():
@@ -38,7 +38,7 @@ def kept_files(entry: Entry) -> tuple[FileName, ...]:
 
 
 def named_digests(entry: Entry) -> set[FileName]:
-    """Every digest by which the entry can be found."""
+    """Return every digest by which a search can find the entry."""
     named = set(kept_files(entry))
     match entry:
         case kinds.TextPublished() | kinds.TextWithdrawn():

@@ -1,8 +1,7 @@
-"""Puts one case into one zip. `export_check.py` checks it. docs/spec/clauses.md lists its
-files.
+"""Exports one case as a zip file, which `export_check.py` verifies. docs/spec/clauses.md lists its contents.
 
-The check of the case chooses the files: a zip has exactly those that the check reads. So the office learns first if its
-case does not hold.
+The case is verified first, and the zip has exactly the files that this check reads. So the agent's owner finds out
+about an invalid case before anyone else does.
 """
 
 from __future__ import annotations
@@ -28,11 +27,11 @@ from quorate.texts.in_toto import STATEMENT_TYPE
 CHECKPOINT, ANCHOR, GENESIS = "checkpoint", "anchor.cbor", "genesis.cbor"
 OUTPUT = ".output"
 Described = dict[str, tuple[bytes, str]]
-"""The content of each file and what it is, by its path."""
+"""Maps each file's path to its content and its description."""
 
 
 class Backing(NamedTuple):
-    """The log, and who stands behind it. The `anchor` covers all entries of the case."""
+    """A log and the evidence for it. The `anchor` covers all entries of the case."""
 
     log: AuditLog
     genesis: Genesis
@@ -41,7 +40,7 @@ class Backing(NamedTuple):
 
 
 def exported(records: CaseRecords, case: str, backing: Backing, archive_secret: bytes = b"") -> bytes:
-    """The zip. `records.file` gives only what may leave the office. Raises BrokenLog if the case does not hold."""
+    """Build the zip, or raise BrokenLog for an invalid case. `records.file` must return only disclosable files."""
     report = check_case(records, case)
     if report.outcome == "invalid":
         raise BrokenLog(
@@ -59,7 +58,7 @@ def exported(records: CaseRecords, case: str, backing: Backing, archive_secret: 
 
 
 def proven_entries(entries: Mapping[int, bytes], backing: Backing) -> Described:
-    """The checkpoint is the one that the anchor has. So a log that grows does not change it."""
+    """Return the entries with their proofs. These use the anchor's checkpoint, so later log growth changes nothing."""
     log, size = backing.log, decode(backing.anchor.anchored.event, Anchored).size
     files = {
         CHECKPOINT: (log.checkpoint(size), "size and root of the log, signed by its key"),
@@ -80,8 +79,8 @@ def _lines(hashes: Iterable[bytes]) -> bytes:
 
 
 def private_files(entries: Iterable[Entry]) -> dict[str, set[str]]:
-    """The private files by the word that discloses them. `STEP` is all that went into a step and came out of it, in
-    every attempt. `STEP.output` is only what came out."""
+    """Map each disclosure keyword to its private files in all attempts. `STEP` discloses a step's inputs and outputs,
+    and `STEP.output` only its outputs."""
     found: dict[str, set[str]] = {}
     for entry in entries:
         if isinstance(entry, StepSubmitted) and entry.private:
@@ -94,7 +93,7 @@ def private_files(entries: Iterable[Entry]) -> dict[str, set[str]]:
 
 
 def disclosed_files(entries: Iterable[Entry], words: Collection[str]) -> set[str]:
-    """Raises InvalidField for a word that discloses nothing."""
+    """Return the private files that `words` disclose. Raise InvalidField for a word that discloses nothing."""
     known = private_files(entries)
     if unknown := set(words) - known.keys():
         said, limit = f"the case has run no private step {min(unknown)[:40]!a}", ", ".join(sorted(known)) or "none"

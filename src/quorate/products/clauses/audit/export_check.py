@@ -1,8 +1,8 @@
-"""Checks the zip of a case offline, with the id of a network and the key of a log and nothing else.
+"""Verifies the export of a case offline, trusting only a network id and a log key.
 
-First the files are compared with the manifest. Then the entries are proven: by their paths to the checkpoint, and that
-by the ledger's anchor. `case_check.py` then checks what the entries say. Without both pins, a
-zip is at best `unauthenticated`: anybody can make a network and a log of their own.
+The files are checked against the manifest, the entries against the checkpoint, and the checkpoint against the ledger's
+anchor. `case_check.py` then verifies the entries' contents. Unless the reader supplies both trusted values, a zip is at
+best `unauthenticated`, because anyone can create a network and a log of their own.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ from quorate.texts.strict_parsers import time_text
 
 
 class ExportPins(NamedTuple):
-    """What the reader knows from elsewhere. With an `archive_key`, the zip must have that seal. `trust` has the
-    reader's own DID documents and status lists."""
+    """The values that the reader trusts independently of the zip. With an `archive_key`, the zip must be signed by that
+    key. `trust` has the reader's own DID documents and status lists."""
 
     network: bytes | None = None
     log_key: str = ""
@@ -49,9 +49,9 @@ class ExportPins(NamedTuple):
 
 
 def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
-    """The report on a zip. A changed file or a broken link gives an invalid report. Raises BadExport for a zip with a
-    wrong name or size, or with a file that is missing, doubled or added. Raises OtherVersion and MissingExtra if this
-    program cannot judge it, and InvalidField for a `log_key` that is no key."""
+    """Return the report on a zip, which is `invalid` if a file was changed or a check fails. Raise BadExport for a bad
+    file name or size, or a missing, duplicate or extra file. Raise OtherVersion or MissingExtra if this installation
+    cannot verify the zip, and InvalidField for a malformed `log_key`."""
     if pins.log_key:
         signed_checkpoints.log_point(pins.log_key)
     try:
@@ -77,7 +77,7 @@ def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
 
 
 class _Reading:
-    """`path` is the file that is being checked."""
+    """The verification of one zip. `path` is the file that is currently being checked."""
 
     def __init__(self, contents: Contents, pins: ExportPins) -> None:
         self._manifest, self._key, self._files = contents
@@ -87,7 +87,7 @@ class _Reading:
         self.case = self._manifest.case
 
     def refuse_newer(self) -> None:
-        """Raises OtherVersion if the genesis, the anchor or a receipt is of a newer protocol."""
+        """Raise OtherVersion if the genesis, the anchor or a receipt uses a newer protocol."""
         with suppress(MalformedBytes):
             read_genesis(self._files.get(GENESIS, b""))
         with suppress(MalformedBytes):
@@ -145,7 +145,8 @@ class _Reading:
         return entries
 
     def _anchored(self, head: signed_checkpoints.TreeHead, entries: dict[int, bytes], network: Digest) -> CaseLink:
-        """The ledger takes only anchors that continue one another. So this log has one history there."""
+        """Verify the checkpoint's anchor. The ledger accepts only consistent anchors, so it rules out a second
+        history."""
         opened = entry_of(self._take(f"entries/{0:012}.json"))
         if not isinstance(opened, LogOpened) or opened.key != self._key:
             raise StepFailed("the audit log's first entry does not open the log with this key")

@@ -1,7 +1,7 @@
-"""Decides which files beside the log have been kept long enough.
+"""Decides which of the files that are stored with the log have reached the end of their retention.
 
-A file stays until every case that names it has ended, and the `keep` of that case's clause has passed since. Signed
-texts and the binding of the log stay for ever, because no other entry can be understood without them.
+A file stays until every case that refers to it has ended, and the `keep` period of that case's clause has passed.
+Signed texts and the owner's signature of the log key stay forever, because all other entries depend on them.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ FOR_EVER = ("log", "published")
 def due_files(
     uses: Iterable[FileUse], ends_ms: Mapping[str, int], keep_ms: Mapping[str, int], now_ms: int
 ) -> Iterator[FileUse]:
-    """The last use of each file whose time is over. `uses` are sorted by file and place. `ends_ms` has the cases that
-    have ended, and `keep_ms` the clauses by name@version."""
+    """Yield the last use of each expired file. `uses` are sorted by file and log index. `ends_ms` has the end times of
+    ended cases, and `keep_ms` the retention period of each clause by name@version."""
 
     def is_over(use: FileUse) -> bool:
         since_ms = ends_ms.get(use.case) if use.case else use.at_ms
@@ -35,7 +35,7 @@ def due_files(
 
 
 def since_deletion(uses: Iterable[FileUse]) -> list[FileUse]:
-    """The uses of one file that came after its last deletion. A later case may have brought the same bytes again."""
+    """Return a file's uses since its last deletion. A later case may have stored the same bytes again."""
     live: list[FileUse] = []
     for use in uses:
         live.append(use)

@@ -1,7 +1,7 @@
-"""The steps of a case as in-toto statements, for tools that know nothing of Quorate.
+"""Describes the steps of a case as in-toto statements, for tools that do not know Quorate.
 
-A statement repeats what the entries say: these files went into this program, and that file came out. For other tools it
-is the word of the log's key. Only `quorate verify` compares it with the receipts.
+A statement repeats the entries' record of a step's inputs, program and output. Other tools can check only that the
+log's key signed it, while `quorate verify` also compares it with the receipts.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from quorate.texts.in_toto import describe_file, encode_statement
 
 
 def statements_of(entries: Iterable[Entry], case: str) -> dict[str, bytes]:
-    """One for each verified step, by its path in an export. The entries have passed the check of the case."""
+    """Return a statement for each verified step, by its path in an export. The entries must have passed
+    `check_case`."""
     own = [entry for entry in entries if getattr(entry, "case", "") == case]
     start = next(entry for entry in own if isinstance(entry, CaseStarted))
     jobs = {entry.job: entry for entry in own if isinstance(entry, StepSubmitted)}

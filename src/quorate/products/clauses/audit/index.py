@@ -1,7 +1,7 @@
-"""The index by which entries are found: an SQLite file that follows from the log alone.
+"""The search index of an audit log: an SQLite file that can be rebuilt from the log alone.
 
-It has the labels of each entry and the digests that it names, never the entry itself. An index that is damaged, or
-belongs to another history, is thrown away and made again.
+It maps each entry's labels and digests to its `place` (its index in the log), and never holds the entry itself. An
+index that is damaged, or belongs to another history, is deleted and rebuilt.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ _FILTERS = {
     "until_ms": "at_ms < :until_ms",
     "before": "place < :before",
 }
-"""Ids are in hex, so the beginning of one is a range."""
+"""The SQL condition of each filter. Ids are hexadecimal, so a prefix is the range up to prefix + 'g'."""
 
 
 class FileUse(NamedTuple):
-    """An entry names this digest. `clause` and `case` are those of the entry."""
+    """A reference to the file `name` by a log entry. The other fields describe that entry."""
 
     name: FileName
     place: int
@@ -79,7 +79,7 @@ class LogIndex:
         self.size = 0
 
     def catch_up(self, size: int) -> bool:
-        """Adds the next entries below `size`, and says whether there were any. Raises BrokenLog."""
+        """Index the next batch of entries below `size`, and return whether there were any. Raise BrokenLog."""
         entries = enumerate(self._log.entries(self.size, min(size, self.size + BATCH_ENTRIES)), self.size)
         read = [(place, entry_at(place, data)) for place, data in entries]
         if read:
@@ -93,7 +93,7 @@ class LogIndex:
         return bool(read)
 
     def digest(self) -> str:
-        """Equal rows give an equal digest, however they lie in the file. Empty if the file is damaged."""
+        """Return a digest of the rows that is independent of the file's layout, or "" if the file is damaged."""
         hasher = hashlib.sha256()
         try:
             for query in ("SELECT * FROM entries ORDER BY place", "SELECT * FROM digests ORDER BY digest, place"):
@@ -105,31 +105,31 @@ class LogIndex:
         return hasher.hexdigest()
 
     def search(self, wanted: Mapping[str, str | int], limit: int = -1) -> list[int]:
-        """The places of the newest entries that fit all filters, in the order of the log. Empty filters fit all."""
+        """Return the places of the newest entries that match all non-empty filters, in log order."""
         return [place for (place,) in self._select("place", wanted, f"ORDER BY place DESC LIMIT {limit:d}")][::-1]
 
     def count(self, wanted: Mapping[str, str | int]) -> int:
         return int(self._select("count(*)", wanted).fetchone()[0])
 
     def cases(self, wanted: Mapping[str, str | int]) -> list[str]:
-        """The cases that have such an entry, the newest first."""
+        """Return the ids of the cases that have a matching entry, newest first."""
         rows = self._select("case_id", wanted, "GROUP BY case_id ORDER BY max(place) DESC")
         return [case for (case,) in rows if case]
 
     def digests(self, wanted: Mapping[str, str | int]) -> list[FileName]:
-        """What the entries that fit name, in order."""
+        """Return the digests that the matching entries refer to, sorted."""
         places = f"SELECT place FROM entries WHERE {_condition(wanted)}"
         query = f"SELECT DISTINCT digest FROM digests WHERE place IN ({places}) ORDER BY digest"
         return [digest for (digest,) in self._db.execute(query, dict(wanted))]
 
     def uses(self, beginning: str = "") -> Iterator[FileUse]:
-        """Who names the digests that begin like this, in the order of digests and places."""
+        """Yield the uses of all digests with this prefix, sorted by digest and place."""
         query = """SELECT digest, place, kind, at_ms, clause, case_id FROM digests JOIN entries USING (place)
             WHERE digest >= :start AND digest < :start || 'g' ORDER BY digest, place"""
         return map(FileUse._make, self._db.execute(query, {"start": beginning}))
 
     def ends_ms(self) -> dict[str, int]:
-        """When each case has ended. A case that is open, or was rewound after its end, is missing."""
+        """Return the end time of each case, except cases that are open or were rewound after their end."""
         query = """SELECT case_id, kind, at_ms, max(place) FROM entries
             WHERE kind IN ('started', 'rewound', 'ended') GROUP BY case_id"""
         return {case: at_ms for case, kind, at_ms, _ in self._db.execute(query) if kind == "ended"}
@@ -149,7 +149,7 @@ class LogIndex:
 
 
 def entry_at(place: int, data: bytes) -> Entry:
-    """Reads an entry, and names its place if it cannot."""
+    """Parse an entry. If that fails, raise BrokenLog with its place."""
     try:
         return entry_of(data)
     except BrokenLog as fault:

@@ -1,4 +1,4 @@
-"""The lineage of one case: clause, trigger, input, code, run, proof, output, payment. It reads only entries."""
+"""Derives a case's lineage from its entries alone: clause, trigger, input, code, run, proof, output, payment."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.products.clauses.rules.log_entries import Entry
 
 
 def links_of(entries: Iterable[tuple[int, Entry]]) -> list[LineageLink]:
-    """`entries` are those of one case, with their places. A link comes after its parents."""
+    """Return the links for one case's (log index, entry) pairs. Each link comes after its parents."""
     walk = _Walk()
     for place, entry in entries:
         walk.read(place, entry)
@@ -19,7 +19,7 @@ def links_of(entries: Iterable[tuple[int, Entry]]) -> list[LineageLink]:
 
 
 def links_through(links: Sequence[LineageLink], beginning: str) -> list[LineageLink]:
-    """Only the links whose id begins like this, all that they come from, and all that comes from them."""
+    """Return the links whose id has this prefix, with all their ancestors and descendants."""
     named = {link.id for link in links if link.id.startswith(beginning)}
     causes, effects = set(named), set(named)
     for link in reversed(links):
@@ -56,7 +56,7 @@ class _Walk:
                 if entry.output:
                     self._outputs[entry.step] = self._add("output", entry.output, (proof,), f"of job {entry.job[:8]}")
             case kinds.PaymentAsked():
-                # Witnesses approve the whole trail, so a payment rests on every output before it.
+                # Witnesses approve all earlier entries, so a payment depends on every output before it.
                 parents = (self._event, *self._outputs.values(), self._decisions.get(entry.step, ""))
                 self._owed = self._add("payment", own, parents, f"owed: {line_of(entry)}")
                 self._approvals = []

@@ -1,8 +1,7 @@
-"""The log of an agent: a folder in the format tlog-tiles, which only grows.
+"""An agent's audit log: an append-only directory in the tlog-tiles format. It is not thread-safe.
 
-The checkpoint says what the log is. It is written last, when bundles and tiles are durable, and nothing beyond it is
-ever shown. So a crash cannot make the log sign two histories. Only the tree stays in memory, 64 bytes for each entry.
-One thread uses a log.
+The checkpoint defines the log's contents. It is written last, once bundles and tiles are durable, and nothing beyond it
+is ever served. So a crash cannot make the log sign two histories. Only the tree stays in memory, 64 bytes per entry.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _FIX = "restore the log from a backup"
 
 
 def checked_tree(read: ReadFile, head: TreeHead) -> Journal:
-    """The tree of all entries. Raises BrokenLog with the place if they are not those that `head` stands for."""
+    """Build the tree of all entries. Raise BrokenLog with the position of the damage if it does not match `head`."""
     tree = tiles.new_tree()
     for place in tiles.places(ENTRIES, 0, head.size):
         try:
@@ -37,13 +36,13 @@ def checked_tree(read: ReadFile, head: TreeHead) -> Journal:
 
 
 def wrong_tiles(read: ReadFile, tree: Journal) -> dict[str, bytes]:
-    """The right bytes of each tile that is missing or damaged."""
+    """Return the correct bytes of each tile that is missing or damaged."""
     right = ((place.path, tiles.tile_of(tree, place)) for place in tiles.hash_places(0, len(tree)))
     return {path: tile for path, tile in right if read(path) != tile}
 
 
 class AuditLog:
-    """Opens the log in `folder`, or an empty one, and checks all of it. Raises BrokenLog."""
+    """The log in `folder`, which is created if missing. Opening it verifies all of it, and may raise BrokenLog."""
 
     def __init__(self, folder: Folder, signer: NoteSigner) -> None:
         self.folder = folder
@@ -53,7 +52,7 @@ class AuditLog:
         self._last_signed = TreeHead(self.origin, 0, SHA256.empty)
         note = folder.read(CHECKPOINT)
         if note is None:
-            # An empty log gets its checkpoint first. So entries without one are a loss, and never a crash.
+            # A new log writes its checkpoint first, so entries without one mean data loss, not a crash.
             if folder.names("tile/entries") or folder.names("tile/entries/000.p"):
                 raise BrokenLog(
                     "the audit log has entries, but its checkpoint file is missing",
@@ -69,8 +68,8 @@ class AuditLog:
         return len(self._tree)
 
     def append(self, first: int, entries: Sequence[bytes]) -> None:
-        """Makes `entries` durable from index `first` on. Those that the log has already are skipped, so a caller may
-        repeat a batch after a crash. Raises LogForked if the log has other entries there."""
+        """Durably append `entries`, starting at index `first`. Entries that the log already has are skipped, so a
+        caller may repeat a batch after a crash. Raise LogForked if the log has different entries there."""
         old_size = len(self)
         new = self._news(first, entries)
         if not new:
@@ -85,7 +84,7 @@ class AuditLog:
         self._remove_partials(old_size)
 
     def entries(self, start: int = 0, stop: int | None = None) -> Iterator[bytes]:
-        """The entries from `start` up to `stop`. Each is compared with the tree, because the disk may have changed."""
+        """Yield the entries from `start` up to `stop`, verified against the tree because the disk may have changed."""
         stop = len(self) if stop is None else min(stop, len(self))
         for place in tiles.places(ENTRIES, start, stop):
             yield from self._bundle(place, max(0, start - place.first))
@@ -96,23 +95,23 @@ class AuditLog:
         return next(self.entries(index, index + 1))
 
     def head(self, size: int | None = None) -> TreeHead:
-        """The present state of the log, or the one that it had with `size` entries."""
+        """Return the log's current size and root, or those that it had with `size` entries."""
         return TreeHead(self.origin, len(self) if size is None else size, self._tree.root(size))
 
     def checkpoint(self, size: int | None = None) -> bytes:
-        """The signed note of `head`. The same size always gives the same bytes."""
+        """Return the signed note of `head`. The same size always gives the same bytes."""
         return self.signer.checkpoint(self.head(size))
 
     def inclusion(self, index: int, size: int | None = None) -> tuple[Digest, ...]:
-        """The path for `notes.check_inclusion`."""
+        """Return the proof for `signed_checkpoints.check_inclusion`."""
         return self._tree.path(index, size)
 
     def growth(self, old_size: int, size: int | None = None) -> tuple[Digest, ...]:
-        """The proof for `notes.check_growth`."""
+        """Return the proof for `signed_checkpoints.check_growth`."""
         return self._tree.growth(old_size, size)
 
     def tile(self, path: str) -> bytes:
-        """The tile or bundle under a standard path, in any width that it has ever had."""
+        """Return the tile or bundle at a tlog-tiles path, in any width that it has ever had."""
         place = tiles.place_of(path)
         if place.first + place.width > tiles.count_at(place.level, len(self)):
             raise UnknownBlob(
@@ -123,7 +122,7 @@ class AuditLog:
         return tiles.bundle_of(self._bundle(place)) if place.level == ENTRIES else tiles.tile_of(self._tree, place)
 
     def check_tiles(self) -> None:
-        """Raises BrokenLog if the disk has other tiles or another checkpoint. Opening the log mends its tiles."""
+        """Raise BrokenLog if the tiles or the checkpoint on disk were changed. Reopening the log repairs the tiles."""
         if self.folder.read(CHECKPOINT) != self.checkpoint():
             raise BrokenLog("the audit log's checkpoint file is not the one that the log signed last", field=CHECKPOINT)
         if wrong := wrong_tiles(self.folder.read, self._tree):
@@ -150,7 +149,7 @@ class AuditLog:
         return list(entries[known:])
 
     def _write(self, old_size: int, open_bundle: list[bytes]) -> None:
-        # A checkpoint whose write has failed may still be on the disk. So the log has to continue that one too.
+        # A checkpoint may be on disk even if its write failed, so the log must extend that one too.
         if (signed := self._last_signed).size > len(self) or self.head(signed.size) != signed:
             raise LogForked(
                 f"the audit log was shortened or rewritten: its key has signed {signed.size:,} entries, and the "
@@ -165,7 +164,7 @@ class AuditLog:
         self.folder.write({CHECKPOINT: self.checkpoint()})
 
     def _remove_partials(self, old_size: int) -> None:
-        """The disk keeps only the widest form of a tile. `tile` cuts the others from it."""
+        """Delete the outdated partial tiles. Only the widest is kept, and `tile` derives the others."""
         size = len(self)
         for place in (*tiles.places(ENTRIES, old_size, size), *tiles.hash_places(old_size, size)):
             partials = f"{place.full_path}.p"
@@ -182,7 +181,7 @@ class AuditLog:
 
 
 def damage_of(read: ReadFile, head: TreeHead) -> BrokenLog:
-    """Say where a log was changed, once its entries no longer lead to the root of its checkpoint.
+    """Return an error that locates the damage in a log whose entries do not match its checkpoint's root.
 
     The tiles have the hash of each entry. If they still lead to the signed root, they show exactly what was there.
     """

@@ -1,7 +1,7 @@
-"""The seal of an export that must hold for decades: SLH-DSA-SHA2-128s of FIPS 205 (SPHINCS+), through `pqcrypto`.
+"""The *seal*, a signature for exports that must last decades: SLH-DSA-SHA2-128s (FIPS 205), through `pqcrypto`.
 
-It rests on SHA-256 alone, so it still holds if Ed25519 is broken. It then proves that the files are those that the
-holder of this key has sealed. It does not say when.
+SLH-DSA, also known as SPHINCS+, relies on SHA-256 alone, so it stays secure if Ed25519 is broken. It proves that the
+holder of the key signed these files, but not when.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ def new_secret() -> bytes:
 
 
 def public_of(secret: bytes) -> bytes:
-    """FIPS 205 puts the public key at the end of the secret one."""
+    """Return the public key, which FIPS 205 places at the end of the secret key."""
     return secret[-PUBLIC_BYTES:]
 
 
 def seal_of(secret: bytes, manifest: bytes) -> bytes:
-    """Takes a fifth of a second. Each seal has fresh randomness, so no two are equal."""
+    """Sign a manifest, which takes about 0.2 s. Signing is randomized, so no two seals are equal."""
     return bytes(_scheme().sign(secret, manifest, _CONTEXT))
 
 

@@ -1,5 +1,4 @@
-"""The manifest of an export has the SHA-256 of every other file, and the log's key signs it. So a changed byte is
-found, and so is its file."""
+"""An export's manifest lists the SHA-256 of every other file. The log's key signs it, so any change is located."""
 
 from __future__ import annotations
 
@@ -23,14 +22,14 @@ _AGAIN = "ask for a new export"
 
 
 class ListedFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`what` is for people. No check reads it."""
+    """A file in the manifest. `what` is a description for people, which no check reads."""
 
     sha256: FileName
     what: str
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`archive_key` is the SLH-DSA key of the seal, or empty."""
+    """The manifest of an export. `archive_key` is the public key of its SLH-DSA signature, or empty."""
 
     format: Literal["quorate export 1"] = "quorate export 1"
     network: FileName
@@ -40,7 +39,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class Contents(NamedTuple):
-    """The files that the manifest lists, as the log with this `key` has signed them."""
+    """The verified files of an export, and the `key` of the log that signed its manifest."""
 
     manifest: Manifest
     key: str
@@ -54,7 +53,7 @@ class Changed(Exception):
 def with_manifest(
     head: Manifest, files: Mapping[str, tuple[bytes, str]], signer: NoteSigner, archive_secret: bytes = b""
 ) -> dict[str, bytes]:
-    """All files of the zip. `files` has the content of each, and what it is."""
+    """Return all files of the zip, with a signed manifest. `files` maps each path to content and description."""
     listed = {path: ListedFile(file_name(content), what) for path, (content, what) in files.items()}
     whole = msgspec.structs.replace(head, files=listed, archive_key=long_term_signature.public_of(archive_secret).hex())
     signed = {MANIFEST: msgspec.json.format(json_bytes(whole), indent=1) + b"\n"}
@@ -66,7 +65,7 @@ def with_manifest(
 
 
 def contents_of(files: Mapping[str, bytes | None]) -> Contents:
-    """Raises Changed, OtherVersion, or BadExport if a file is missing or was added. The caller compares the key."""
+    """Verify the files, but not who signed them. Raise Changed, OtherVersion, or BadExport (missing or extra file)."""
     try:
         key, digests = opened_envelope(_present(files, SIGNATURE), MANIFEST_TYPE)
         signed = typed(read_json(digests, SIGNATURE), dict[str, FileName], SIGNATURE)
@@ -87,7 +86,7 @@ def contents_of(files: Mapping[str, bytes | None]) -> Contents:
 
 
 def opened_envelope(data: bytes, payload_type: str) -> tuple[str, bytes]:
-    """The key of the log that has signed it, and the payload. Only one spelling counts. Raises a QuorateError."""
+    """Return the signing log's key and the payload. Raise a QuorateError unless the envelope is canonical."""
     text = read_signed(data, payload_type)
     if text.to_bytes() != data or len(text.signatures) != 1 or text.signatures[0].key:
         raise BadText(

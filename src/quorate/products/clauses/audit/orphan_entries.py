@@ -1,4 +1,4 @@
-"""Reads a whole log in order, and finds each entry whose cause is missing. So every job leads to a signed clause."""
+"""Scans a log for entries whose cause is missing. If there are none, every job traces back to a signed clause."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Fact = tuple[str, ...]
 
 
 class OrphanSearch:
-    """`files` has the files that must be there, and `deleted` the others. Each has the place of its last entry."""
+    """The state of a scan. `files` (must exist) and `deleted` map each file to the index of its last entry."""
 
     def __init__(self) -> None:
         self.findings: list[str] = []
@@ -57,7 +57,7 @@ def _facts(entry: Entry) -> Iterator[Fact]:
 
 
 def _causes(entry: Entry) -> Iterator[tuple[Fact, str]]:
-    """What must stand in the log before this entry, and the words for its lack."""
+    """Yield each fact that an earlier entry must have established, with the message to report if none has."""
     if isinstance(entry, kinds.EventReceived | kinds.CaseStarted):
         yield ("clause", entry.labels.clause), f"no clause {entry.labels.clause} was published"
     if (case := getattr(entry, "case", "")) and not isinstance(entry, kinds.CaseStarted):

@@ -1,7 +1,7 @@
-"""Checks of the owner of a log, and of the age of its entries. Neither needs a network.
+"""Offline checks of who owns a log, and of how old its entries are.
 
-Entry 0 names a file in which the owner's identity signs the key of the log. An anchor is the word of the ledger that
-the owner has shown it a size and a root of that log.
+Entry 0 refers to the *binding*, a file in which the owner's identity signs the key of the log. An anchor is the
+ledger's record that the owner has submitted a size and a root of that log.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ BINDING_TYPE = "application/vnd.quorate.log-key+json"
 
 
 def log_id(key: str) -> Digest:
-    """The name of a log on the ledger."""
+    """Return the id of a log on the ledger."""
     return Digest(hashlib.sha256(key.encode()).digest())
 
 
 def opening(owner: Identity, network: Digest, key: str, at_ms: int) -> tuple[LogOpened, bytes]:
-    """Entry 0 of the log with this key, and the file that it names."""
+    """Return entry 0 of the log with this key, and its binding."""
     origin = key.partition("+")[0]
     binding = sign(BINDING_TYPE, _bound(origin, key, network.hex()), owner).to_bytes()
     entry = LogOpened(
@@ -47,7 +47,7 @@ def opening(owner: Identity, network: Digest, key: str, at_ms: int) -> tuple[Log
 
 
 def checked_opening(entry: Entry, binding: bytes, key: str, network: bytes) -> LogOpened:
-    """Raises BrokenLog unless `entry` opens the log with this key on this network, and its `owner` has signed that."""
+    """Return entry 0. Raise BrokenLog unless it opens this key's log on this network, signed by its `owner`."""
     if not isinstance(entry, LogOpened) or (entry.origin, entry.key) != (key.partition("+")[0], key):
         raise BrokenLog("the audit log's first entry does not open the log with this key", field="entry 0")
     if entry.network != network.hex():
@@ -63,8 +63,8 @@ def checked_opening(entry: Entry, binding: bytes, key: str, network: bytes) -> L
 
 
 def checked_anchor(proof: AnchorProof, genesis: Genesis, opened: LogOpened) -> Anchored:
-    """The event in `proof`. Raises a PeerError unless the ledger of `genesis` has it, as an anchor of this log by its
-    owner. The caller compares `anchored_head` with the log."""
+    """Return the event in `proof`. Raise a PeerError unless the ledger of `genesis` recorded it as an anchor of this
+    log by its owner. The caller must compare `anchored_head` with the log."""
     proven, stamps = proof.anchored, {value_digest(stamp) for stamp in proof.stamps}
     needed = {signed.stamp for signed in proven.checkpoints}
     if (stamps, len(proof.stamps), len(proof.handovers)) != (needed, len(needed), last_era((proven,))):

@@ -2,7 +2,7 @@
 
 A note is a text, an empty line, and one line for each signature. The log signs the text itself. A witness signs the
 text together with a time. These formats have no hybrid keys, so logs and witnesses have an Ed25519 key for this use
-alone. Signatures of other keys and types, such as ML-DSA-44, are passed over.
+alone. Signatures of other keys and types, such as ML-DSA-44, are ignored.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorate.errors import BadSignature, BrokenLog, InvalidField, LogForked
 from quorate.texts.signed import SignedText, TextSignature
 
 NOTE_BYTES_MAX = 128 * 1024
-"""A reader must take 16 signatures, and a post-quantum one has up to 5 kB before base64."""
+"""The format requires a reader to accept 16 signatures, and a post-quantum one has up to 5 kB before base64."""
 _LOG, _WITNESS = b"\x01", b"\x04"
 _NAME = r"[!-*,-~]{1,200}"  # no space and no plus
 _BASE64 = r"[A-Za-z0-9+/]+={0,2}"
@@ -32,7 +32,7 @@ _LINE = re.compile(rf"\u2014 ([^\s+\0-\x1f\udc80-\udcff]+) ({_BASE64})\n")  # ot
 
 
 class TreeHead(NamedTuple):
-    """What a checkpoint says: the log of this name had `size` entries and this root."""
+    """The content of a checkpoint: the log named `origin` had `size` entries and this root."""
 
     origin: str
     size: int
@@ -43,7 +43,7 @@ class TreeHead(NamedTuple):
 
 
 class NoteSigner:
-    """The private key of a log, or with `witness` of a witness. `key` is its public half in the standard text form."""
+    """The signing key of a log, or of a witness if `witness` is set. `key` is its public key in C2SP's text form."""
 
     def __init__(self, name: str, seed: bytes, *, witness: bool = False) -> None:
         if not re.fullmatch(_NAME, name):
@@ -58,15 +58,15 @@ class NoteSigner:
         self.key = self._public.text()
 
     def checkpoint(self, head: TreeHead) -> bytes:
-        """The signed note of a log."""
+        """Return the log's signed note for `head`."""
         return head.text() + b"\n" + self._line(_LOG, b"", head.text())
 
     def cosignature(self, head: TreeHead, at_s: int) -> bytes:
-        """The line that a witness adds to a checkpoint. It says: at this time I knew no other history of this log."""
+        """Return a witness's signature line, which attests that it knew no other history of the log at `at_s`."""
         return self._line(_WITNESS, at_s.to_bytes(8, "big"), _cosigned_text(head, at_s))
 
     def envelope(self, payload_type: str, payload: bytes) -> SignedText:
-        """A DSSE envelope that any library can verify. No note can pass for it: a note's first line has no space."""
+        """Return a standard DSSE envelope. It cannot be confused with a note, whose first line has no space."""
         text = SignedText(payload_type, payload)
         return text.with_signature(TextSignature(self.key, self._private.sign(text.signed_bytes()).signature))
 
@@ -78,7 +78,7 @@ class NoteSigner:
 
 
 def checked_head(note: bytes, key: str) -> TreeHead:
-    """What the checkpoint says. Raises BrokenLog unless the log with this key has signed it."""
+    """Parse a checkpoint. Raise BrokenLog unless the log with this key has signed it."""
     public = _public_key(key, _LOG)
     head, lines = _parts(note)
     signatures = public.signatures_in(lines)
@@ -92,12 +92,12 @@ def checked_head(note: bytes, key: str) -> TreeHead:
 
 
 def log_point(key: str) -> bytes:
-    """The plain Ed25519 key of a log. Raises InvalidField."""
+    """Return the raw Ed25519 public key of a log. Raise InvalidField."""
     return _public_key(key, _LOG).point
 
 
 def cosigned_at_s(note: bytes, key: str) -> int | None:
-    """When the witness with this key has cosigned the checkpoint, or None. Raises BrokenLog for a false cosignature."""
+    """Return when the witness with this key cosigned, or None. Raise BrokenLog for an invalid cosignature."""
     public = _public_key(key, _WITNESS)
     head, lines = _parts(note)
     times = []
@@ -111,14 +111,14 @@ def cosigned_at_s(note: bytes, key: str) -> int | None:
 
 
 def with_cosignatures(note: bytes, lines: Iterable[bytes]) -> bytes:
-    """The checkpoint with further lines. `cosigned_at_s` checks them."""
+    """Append signature lines to a checkpoint, without verifying them. `cosigned_at_s` does that."""
     joined = note + b"".join(lines)
     _parts(joined)
     return joined
 
 
 def check_inclusion(head: TreeHead, index: int, entry: bytes, path: Sequence[bytes]) -> None:
-    """Raises BrokenLog unless `entry` stands at `index` of this log."""
+    """Raise BrokenLog unless `entry` is at `index` of this log."""
     try:
         if folded(SHA256.leaf(entry), index, head.size, path, SHA256.node) == head.root:
             return
@@ -131,7 +131,7 @@ def check_inclusion(head: TreeHead, index: int, entry: bytes, path: Sequence[byt
 
 
 def check_growth(old: TreeHead, new: TreeHead, proof: Sequence[bytes]) -> None:
-    """Raises LogForked unless `proof` shows that the log has only grown from `old` to `new`."""
+    """Raise LogForked unless `proof` shows that the log has only grown from `old` to `new`."""
     if old.origin != new.origin or not has_grown(SHA256, (old.size, old.root), (new.size, new.root), proof):
         raise LogForked(
             f"the audit log's {new.size:,} entries do not continue the earlier {old.size:,}, so its history may have "
@@ -200,7 +200,7 @@ def _base64(data: bytes) -> str:
 
 
 def _unbase64(text: str) -> bytes:
-    """Refuses a second spelling of the same bytes, so that no byte of a note can change unnoticed."""
+    """Decode base64, rejecting non-canonical forms so that no byte of a note can change unnoticed."""
     data = base64.b64decode(text) if len(text) % 4 == 0 else b""
     if _base64(data) != text:
         raise BrokenLog("the audit log's checkpoint contains base64 that is not canonical", field="checkpoint")

@@ -18,7 +18,7 @@ CHECKPOINT = "checkpoint"
 WIDTH = 256
 HEIGHT = 8
 ENTRIES = -1
-"""Stands for the level of a bundle."""
+"""The pseudo-level of the bundles of entries."""
 _PATH = re.compile(r"tile/(entries|[0-7])/((?:x[0-9]{3}/){0,5}[0-9]{3})(?:\.p/([0-9]{1,3}))?")
 
 
@@ -29,7 +29,7 @@ class TilePlace(NamedTuple):
 
     @property
     def first(self) -> int:
-        """The index of its first entry or node."""
+        """The index of the tile's first entry or node."""
         return self.number * WIDTH
 
     @property
@@ -44,7 +44,7 @@ class TilePlace(NamedTuple):
 
 
 def new_tree() -> Journal:
-    """An empty tree with the hashes of a log. A follower extends it by the entries, and compares the roots."""
+    """Return an empty Merkle tree with the log's hash function, which a reader fills to compare roots."""
     return Journal(hashes=SHA256)
 
 
@@ -62,12 +62,12 @@ def place_of(path: str) -> TilePlace:
 
 
 def count_at(level: int, size: int) -> int:
-    """How many entries or nodes the tiles of `level` hold in a log of `size` entries."""
+    """Return how many entries or nodes the tiles of `level` hold in a log of `size` entries."""
     return size >> (HEIGHT * max(level, 0))
 
 
 def places(level: int, old_size: int, size: int) -> Iterator[TilePlace]:
-    """The tiles of one level that are new when a log grows from `old_size` to `size` entries."""
+    """Yield the tiles of one level that are new when a log grows from `old_size` to `size` entries."""
     old, count = count_at(level, old_size), count_at(level, size)
     if count > old:
         for number in range(old // WIDTH, (count - 1) // WIDTH + 1):
@@ -89,7 +89,7 @@ def bundle_of(entries: Iterable[bytes]) -> bytes:
 
 
 def entries_in(bundle: bytes) -> list[bytes]:
-    """The entries of a bundle, and at most one too many. If the bundle is cut off, its last entry is too."""
+    """Split a bundle into entries, stopping after `WIDTH + 1`. A truncated bundle gives a truncated last entry."""
     entries: list[bytes] = []
     at = 0
     while at < len(bundle) and len(entries) <= WIDTH:
@@ -99,7 +99,7 @@ def entries_in(bundle: bytes) -> list[bytes]:
 
 
 def checked_entries(bundle: bytes, place: TilePlace) -> list[bytes]:
-    """The entries of a bundle. Raises BrokenLog unless they fill the bundle and its place exactly."""
+    """Return a bundle's entries. Raise BrokenLog unless it consists of exactly `place.width` complete entries."""
     entries = entries_in(bundle)
     if len(entries) != place.width or bundle_of(entries) != bundle:
         raise BrokenLog(f"the file does not contain {place.width} complete log entries", field=place.path)

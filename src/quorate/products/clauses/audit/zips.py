@@ -1,4 +1,4 @@
-"""Writes the zip of an export, and reads one from a stranger."""
+"""Writes the zip file of an export, and reads an untrusted one."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from quorate.files.zip_archives import DamagedEntry, ZipEntry, ZipReader, write_
 from quorate.model.units import MIB
 
 EXPORT_BYTES_MAX = 256 * MIB
-"""Of the zip, and of all its files together."""
+"""The size limit for the zip, and also for all its unpacked files together."""
 EXPORT_FILES_MAX = 20_000
 _NAME = re.compile(r"([a-z]+/)?[a-z0-9][a-z0-9_.-]{0,99}")
 
 
 def zipped(files: Mapping[str, bytes]) -> bytes:
-    """The same files always give the same bytes."""
+    """Return a zip of the files. The same files always give the same bytes."""
     if len(files) > EXPORT_FILES_MAX or sum(map(len, files.values())) > EXPORT_BYTES_MAX:
         limit = f"{EXPORT_FILES_MAX:,} files and {EXPORT_BYTES_MAX:,} bytes"
         raise TooLarge("the case does not fit into one zip", field="export", limit=limit, fix="disclose fewer steps")
@@ -27,7 +27,7 @@ def zipped(files: Mapping[str, bytes]) -> bytes:
 
 
 def unzipped(data: bytes) -> dict[str, bytes | None]:
-    """The files by their names. One whose bytes are damaged is None. Raises BadExport before anything is unpacked."""
+    """Return the files by name, with None for a damaged one. Any BadExport is raised before unpacking."""
     if len(data) > EXPORT_BYTES_MAX:
         raise BadExport(
             f"the export has {len(data):,} bytes, which is too large",
