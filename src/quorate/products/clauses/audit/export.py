@@ -96,8 +96,11 @@ def disclosed_files(entries: Iterable[Entry], words: Collection[str]) -> set[str
     """Return the private files that `words` disclose. Raise InvalidField for a word that discloses nothing."""
     known = private_files(entries)
     if unknown := set(words) - known.keys():
-        said, limit = f"the case has run no private step {min(unknown)[:40]!a}", ", ".join(sorted(known)) or "none"
+        message, limit = f"the case has run no private step {min(unknown)[:40]!a}", ", ".join(sorted(known)) or "none"
         raise InvalidField(
-            said, field="disclose", limit=limit, fix="omit this step from --disclose: public steps are always included"
+            message,
+            field="disclose",
+            limit=limit,
+            fix="omit this step from --disclose: public steps are always included",
         )
     return {name for word in words for name in known[word]}

@@ -55,7 +55,7 @@ def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
     if pins.log_key:
         signed_checkpoints.log_point(pins.log_key)
     try:
-        reading = _Reading(contents_of(unzipped(data)), pins)
+        reading = _ExportCheck(contents_of(unzipped(data)), pins)
     except Changed as changed:
         return invalid(str(changed), "this file was changed")
     try:
@@ -65,8 +65,8 @@ def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
     except BadExport:
         reading.refuse_newer()
         raise
-    except (StepFailed, QuorateError, ValueError, ArithmeticError) as fault:
-        report = invalid(reading.path, str(fault), reading.case)
+    except (StepFailed, QuorateError, ValueError, ArithmeticError) as error:
+        report = invalid(reading.path, str(error), reading.case)
     if report.outcome == "invalid":
         reading.refuse_newer()
     lacking = [name for name, pin in (("network id", pins.network), ("log key", pins.log_key)) if not pin]
@@ -76,7 +76,7 @@ def check_export(data: bytes, pins: ExportPins) -> CaseCheck:
     return replace(report, outcome="unauthenticated", line=line + report.line.removeprefix("valid: "))
 
 
-class _Reading:
+class _ExportCheck:
     """The verification of one zip. `path` is the file that is currently being checked."""
 
     def __init__(self, contents: Contents, pins: ExportPins) -> None:
@@ -119,12 +119,12 @@ class _Reading:
         pins, network = self._pins, Digest(bytes.fromhex(self._manifest.network))
         require(pins.log_key in ("", self._key), f"the export was signed by a different log: {self._key}")
         require(pins.network in (None, network), f"the export belongs to a different network: {network.hex()}")
-        sealed = tuple(self._sealed())
+        sealed = tuple(self._check_seal())
         head = signed_checkpoints.checked_head(self._take(CHECKPOINT), self._key)
-        entries = self._entries(head)
-        links = (self._anchored(head, entries, network), *sealed, *self._cosigned(head, max(entries)))
-        told = documents_of(self._take(f"dids/{number}.json") for number in self._numbers("dids"))
-        records = CaseRecords(entries, lambda name: self._files.get(f"files/{name}"), network, pins.trust, told)
+        entries = self._check_entries(head)
+        links = (self._check_anchor(head, entries, network), *sealed, *self._check_cosignatures(head, max(entries)))
+        documents = documents_of(self._take(f"dids/{number}.json") for number in self._numbers("dids"))
+        records = CaseRecords(entries, lambda name: self._files.get(f"files/{name}"), network, pins.trust, documents)
         report = check_case(records, self.case)
         if report.outcome != "invalid":
             self._require_statements(entries)
@@ -136,7 +136,7 @@ class _Reading:
                 )
         return replace(report, links=(*links, *report.links))
 
-    def _entries(self, head: signed_checkpoints.TreeHead) -> dict[int, bytes]:
+    def _check_entries(self, head: signed_checkpoints.TreeHead) -> dict[int, bytes]:
         entries: dict[int, bytes] = {}
         for number in self._numbers("entries"):
             path = self._hashes(f"entries/{number}.proof")
@@ -144,7 +144,7 @@ class _Reading:
             signed_checkpoints.check_inclusion(head, int(number), entry, path)
         return entries
 
-    def _anchored(self, head: signed_checkpoints.TreeHead, entries: dict[int, bytes], network: Digest) -> CaseLink:
+    def _check_anchor(self, head: signed_checkpoints.TreeHead, entries: dict[int, bytes], network: Digest) -> CaseLink:
         """Verify the checkpoint's anchor. The ledger accepts only consistent anchors, so it rules out a second
         history."""
         opened = entry_of(self._take(f"entries/{0:012}.json"))
@@ -157,14 +157,14 @@ class _Reading:
         dated = f"on the ledger since {time_text(anchored.time_ms // 1000 * 1000)}"
         return CaseLink("log", "shown", f"{len(entries)} of its {head.size:,} entries are here; {dated}")
 
-    def _cosigned(self, head: signed_checkpoints.TreeHead, last: int) -> Iterator[CaseLink]:
+    def _check_cosignatures(self, head: signed_checkpoints.TreeHead, last: int) -> Iterator[CaseLink]:
         covering: dict[str, bool] = {}
         for number in self._numbers("cosigned"):
             proof = self._hashes(f"cosigned/{number}.proof")
-            witness, said = opened_testimony(self._take(f"cosigned/{number}.json"), Cosigning, self._key)
-            seen = signed_checkpoints.checked_head(said.note.encode(), self._key)
+            witness, statement = opened_testimony(self._take(f"cosigned/{number}.json"), Cosigning, self._key)
+            seen = signed_checkpoints.checked_head(statement.note.encode(), self._key)
             require(
-                signed_checkpoints.cosigned_at_s(said.note.encode(), said.key) is not None,
+                signed_checkpoints.cosigned_at_s(statement.note.encode(), statement.key) is not None,
                 "the checkpoint has no cosignature",
             )
             older, newer = sorted((head, seen), key=lambda one: one.size)
@@ -176,7 +176,7 @@ class _Reading:
             )
             yield CaseLink("log: cosigned", "shown", f"by {who}")
 
-    def _sealed(self) -> Iterator[CaseLink]:
+    def _check_seal(self) -> Iterator[CaseLink]:
         key, pinned = self._manifest.archive_key, self._pins.archive_key
         require(
             pinned in ("", key), f"the export is not signed with the given archive key{key and f', but with {key}'}"
@@ -198,8 +198,8 @@ class _Reading:
             yield CaseLink("seal", "shown", f"SLH-DSA-SHA2-128s by {key}{unpinned}")
 
     def _require_statements(self, entries: dict[int, bytes]) -> None:
-        for path, due in statements_of(map(entry_of, entries.values()), self.case).items():
+        for path, expected in statements_of(map(entry_of, entries.values()), self.case).items():
             require(
-                opened_envelope(self._take(path), STATEMENT_TYPE) == (self._key, due),
+                opened_envelope(self._take(path), STATEMENT_TYPE) == (self._key, expected),
                 "the in-toto statement differs from the log entries",
             )

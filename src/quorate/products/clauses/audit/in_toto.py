@@ -19,10 +19,12 @@ def statements_of(entries: Iterable[Entry], case: str) -> dict[str, bytes]:
     start = next(entry for entry in own if isinstance(entry, CaseStarted))
     jobs = {entry.job: entry for entry in own if isinstance(entry, StepSubmitted)}
     votes = (entry for entry in own if isinstance(entry, StepVoted) and entry.verified)
-    return {f"statements/{vote.attempt}-{vote.step}.json": _link(start, jobs[vote.job], vote) for vote in votes}
+    return {
+        f"statements/{vote.attempt}-{vote.step}.json": _build_statement(start, jobs[vote.job], vote) for vote in votes
+    }
 
 
-def _link(start: CaseStarted, job: StepSubmitted, vote: StepVoted) -> bytes:
+def _build_statement(start: CaseStarted, job: StepSubmitted, vote: StepVoted) -> bytes:
     materials = [
         describe_file(start.labels.clause, start.clause),
         describe_file("event", start.event),

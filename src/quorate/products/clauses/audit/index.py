@@ -62,7 +62,7 @@ class LogIndex:
         self._path, self._log = path, log
         try:
             self._open()
-            fits = self._db.execute("PRAGMA quick_check").fetchone() == ("ok",) and self._continues()
+            fits = self._db.execute("PRAGMA quick_check").fetchone() == ("ok",) and self._matches_log()
         except sqlite3.DatabaseError:
             fits = False
         if not fits:
@@ -142,7 +142,7 @@ class LogIndex:
         self._db = sqlite3.connect(self._path)
         self._db.executescript(_SCHEMA)
 
-    def _continues(self) -> bool:
+    def _matches_log(self) -> bool:
         size, root = self._db.execute("SELECT size, root FROM head").fetchone() or (0, self._log.head(0).root)
         self.size = size
         return bool(size <= len(self._log) and self._log.head(size).root == root)
@@ -152,8 +152,8 @@ def entry_at(place: int, data: bytes) -> Entry:
     """Parse an entry. If that fails, raise BrokenLog with its place."""
     try:
         return entry_of(data)
-    except BrokenLog as fault:
-        raise BrokenLog(fault.message, field=f"entry {place}") from None
+    except BrokenLog as error:
+        raise BrokenLog(error.message, field=f"entry {place}") from None
 
 
 def entries_at(log: AuditLog, places: Iterable[int]) -> list[tuple[int, Entry]]:

@@ -50,7 +50,7 @@ class _Walk:
             case kinds.StepJudged():
                 self._decisions[entry.step] = self._add("decision", own, (self._clause,))
             case kinds.StepSubmitted():
-                self._submitted(entry)
+                self._add_run(entry)
             case kinds.StepVoted():
                 proof = self._add("proof", entry.receipt or own, (entry.job,))
                 if entry.output:
@@ -67,7 +67,7 @@ class _Walk:
             case kinds.CaseEnded():
                 self._add("end", own, (self.links[-1].id,) if self.links else ())
 
-    def _submitted(self, entry: kinds.StepSubmitted) -> None:
+    def _add_run(self, entry: kinds.StepSubmitted) -> None:
         parents = [self._decisions.get(entry.step, ""), self._add("code", entry.program, (), entry.labels.model)]
         for given in entry.inputs:
             if given.source.startswith("steps."):

@@ -71,7 +71,7 @@ class AuditLog:
         """Durably append `entries`, starting at index `first`. Entries that the log already has are skipped, so a
         caller may repeat a batch after a crash. Raise LogForked if the log has different entries there."""
         old_size = len(self)
-        new = self._news(first, entries)
+        new = self._list_new_entries(first, entries)
         if not new:
             return
         open_bundle = list(self.entries(old_size - old_size % WIDTH)) + new
@@ -133,7 +133,7 @@ class AuditLog:
                 fix="restart the agent",
             )
 
-    def _news(self, first: int, entries: Sequence[bytes]) -> list[bytes]:
+    def _list_new_entries(self, first: int, entries: Sequence[bytes]) -> list[bytes]:
         if not 0 <= first <= len(self):
             raise LogForked(
                 f"the log has {len(self):,} entries, so entry {first:,} cannot be appended next", field="log"
@@ -232,5 +232,5 @@ def _span(first: int, count: int) -> str:
     return f"entries {first} to {first + count - 1}"
 
 
-def _broken(fault: str, where: str) -> BrokenLog:
-    return BrokenLog(fault, field=where, fix=_FIX)
+def _broken(message: str, where: str) -> BrokenLog:
+    return BrokenLog(message, field=where, fix=_FIX)

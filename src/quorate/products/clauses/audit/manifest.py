@@ -67,22 +67,22 @@ def with_manifest(
 def contents_of(files: Mapping[str, bytes | None]) -> Contents:
     """Verify the files, but not who signed them. Raise Changed, OtherVersion, or BadExport (missing or extra file)."""
     try:
-        key, digests = opened_envelope(_present(files, SIGNATURE), MANIFEST_TYPE)
+        key, digests = opened_envelope(_require_file(files, SIGNATURE), MANIFEST_TYPE)
         signed = typed(read_json(digests, SIGNATURE), dict[str, FileName], SIGNATURE)
     except BadExport:
         raise
     except QuorateError:
         refuse_newer_file(files.get(MANIFEST) or b"")  # a newer format may be signed in another way
         raise Changed(SIGNATURE) from None
-    text = _unchanged(files, MANIFEST, signed.get(MANIFEST, ""))
+    text = _verify_file(files, MANIFEST, signed.get(MANIFEST, ""))
     refuse_newer_file(text)
     manifest = typed(read_json(text, MANIFEST, BadExport, 8 * MIB), Manifest, MANIFEST, BadExport)
-    due = {path: listed.sha256 for path, listed in manifest.files.items()} | {MANIFEST: file_name(text)}
+    expected = {path: listed.sha256 for path, listed in manifest.files.items()} | {MANIFEST: file_name(text)}
     if manifest.archive_key:
-        due[SEAL] = signed.get(SEAL, "")
-    if extra := files.keys() - due.keys() - {SIGNATURE}:
+        expected[SEAL] = signed.get(SEAL, "")
+    if extra := files.keys() - expected.keys() - {SIGNATURE}:
         raise BadExport("the exported zip contains a file that is not in the manifest", field=min(extra), fix=_AGAIN)
-    return Contents(manifest, key, {path: _unchanged(files, path, due[path]) for path in sorted(due)})
+    return Contents(manifest, key, {path: _verify_file(files, path, expected[path]) for path in sorted(expected)})
 
 
 def opened_envelope(data: bytes, payload_type: str) -> tuple[str, bytes]:
@@ -97,7 +97,7 @@ def opened_envelope(data: bytes, payload_type: str) -> tuple[str, bytes]:
     return key, text.payload
 
 
-def _present(files: Mapping[str, bytes | None], path: str) -> bytes:
+def _require_file(files: Mapping[str, bytes | None], path: str) -> bytes:
     if path not in files:
         raise BadExport(
             "the case export is incomplete: a required file is missing from the zip",
@@ -109,7 +109,7 @@ def _present(files: Mapping[str, bytes | None], path: str) -> bytes:
     return content
 
 
-def _unchanged(files: Mapping[str, bytes | None], path: str, sha256: str) -> bytes:
-    if file_name(content := _present(files, path)) != sha256:
+def _verify_file(files: Mapping[str, bytes | None], path: str, sha256: str) -> bytes:
+    if file_name(content := _require_file(files, path)) != sha256:
         raise Changed(path)
     return content

@@ -22,9 +22,9 @@ class OrphanSearch:
         self._facts: set[Fact] = set()
 
     def read(self, place: int, entry: Entry) -> None:
-        for fact, lack in _causes(entry):
+        for fact, message in _list_causes(entry):
             if fact not in self._facts:
-                self.findings.append(f"entry {place} ({kind_of(entry)}) is an orphan: {lack}")
+                self.findings.append(f"entry {place} ({kind_of(entry)}) is an orphan: {message}")
         if isinstance(entry, kinds.LogOpened) != (place == 0):
             self.findings.append(f"entry {place} ({kind_of(entry)}): entry 0 opens the log, and no other does")
         if isinstance(entry, kinds.TextWithdrawn):
@@ -56,7 +56,7 @@ def _facts(entry: Entry) -> Iterator[Fact]:
             yield "owed", entry.case, entry.step
 
 
-def _causes(entry: Entry) -> Iterator[tuple[Fact, str]]:
+def _list_causes(entry: Entry) -> Iterator[tuple[Fact, str]]:
     """Yield each fact that an earlier entry must have established, with the message to report if none has."""
     if isinstance(entry, kinds.EventReceived | kinds.CaseStarted):
         yield ("clause", entry.labels.clause), f"no clause {entry.labels.clause} was published"

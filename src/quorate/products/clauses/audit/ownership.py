@@ -33,7 +33,7 @@ def log_id(key: str) -> Digest:
 def opening(owner: Identity, network: Digest, key: str, at_ms: int) -> tuple[LogOpened, bytes]:
     """Return entry 0 of the log with this key, and its binding."""
     origin = key.partition("+")[0]
-    binding = sign(BINDING_TYPE, _bound(origin, key, network.hex()), owner).to_bytes()
+    binding = sign(BINDING_TYPE, _encode_binding(origin, key, network.hex()), owner).to_bytes()
     entry = LogOpened(
         at_ms=at_ms,
         labels=NO_LABELS,
@@ -55,9 +55,9 @@ def checked_opening(entry: Entry, binding: bytes, key: str, network: bytes) -> L
     try:
         text = read_signed(binding, BINDING_TYPE, "binding")
         found = (file_name(binding), text.payload, signers_of(text))
-    except QuorateError as fault:
-        raise BrokenLog(str(fault), field="entry 0") from None
-    if found != (entry.binding, _bound(entry.origin, key, entry.network), (entry.owner,)):
+    except QuorateError as error:
+        raise BrokenLog(str(error), field="entry 0") from None
+    if found != (entry.binding, _encode_binding(entry.origin, key, entry.network), (entry.owner,)):
         raise BrokenLog("the log's owner has not signed the key of the log", field="entry 0")
     return entry
 
@@ -86,5 +86,5 @@ def anchored_head(event: Anchored, origin: str) -> TreeHead:
     return TreeHead(origin, event.size, event.root)
 
 
-def _bound(origin: str, key: str, network: str) -> bytes:
+def _encode_binding(origin: str, key: str, network: str) -> bytes:
     return json_bytes({"key": key, "network": network, "origin": origin})

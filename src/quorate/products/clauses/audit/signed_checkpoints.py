@@ -80,7 +80,7 @@ class NoteSigner:
 def checked_head(note: bytes, key: str) -> TreeHead:
     """Parse a checkpoint. Raise BrokenLog unless the log with this key has signed it."""
     public = _public_key(key, _LOG)
-    head, lines = _parts(note)
+    head, lines = _parse_note(note)
     signatures = public.signatures_in(lines)
     if head.origin != public.name or not signatures:
         raise BrokenLog(
@@ -99,7 +99,7 @@ def log_point(key: str) -> bytes:
 def cosigned_at_s(note: bytes, key: str) -> int | None:
     """Return when the witness with this key cosigned, or None. Raise BrokenLog for an invalid cosignature."""
     public = _public_key(key, _WITNESS)
-    head, lines = _parts(note)
+    head, lines = _parse_note(note)
     times = []
     for signature in public.signatures_in(lines):
         times.append(int.from_bytes(signature[:8], "big"))
@@ -113,7 +113,7 @@ def cosigned_at_s(note: bytes, key: str) -> int | None:
 def with_cosignatures(note: bytes, lines: Iterable[bytes]) -> bytes:
     """Append signature lines to a checkpoint, without verifying them. `cosigned_at_s` does that."""
     joined = note + b"".join(lines)
-    _parts(joined)
+    _parse_note(joined)
     return joined
 
 
@@ -167,13 +167,15 @@ def _public_key(text: str, kind: bytes) -> _PublicKey:
         key = _PublicKey(found[1], kind, base64.b64decode(found[2])[1:])
         if key.text() == text and crypto_core_ed25519_is_valid_point(key.point):
             return key
-    whose = "log" if kind == _LOG else "witness"
+    owner_kind = "log" if kind == _LOG else "witness"
     raise InvalidField(
-        f"the value is not the public key of a {whose}", field="key", limit="NAME+8 hex digits+44 characters of base64"
+        f"the value is not the public key of a {owner_kind}",
+        field="key",
+        limit="NAME+8 hex digits+44 characters of base64",
     )
 
 
-def _parts(note: bytes) -> tuple[TreeHead, list[tuple[str, bytes]]]:
+def _parse_note(note: bytes) -> tuple[TreeHead, list[tuple[str, bytes]]]:
     if len(note) > NOTE_BYTES_MAX:
         raise BrokenLog(
             f"the audit log checkpoint of {len(note):,} bytes is too large",

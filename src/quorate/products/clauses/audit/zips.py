@@ -43,9 +43,9 @@ def unzipped(data: bytes) -> dict[str, bytes | None]:
     return {name: _content(archive, name) for name in archive.sizes}
 
 
-def _refusal(fault: str, name: str, limit: str) -> BadExport:
+def _refusal(message: str, name: str, limit: str) -> BadExport:
     field = name if _NAME.fullmatch(name) else "export"
-    return BadExport(fault, field=field, limit=limit, fix="copy the zip again, or ask for a new export")
+    return BadExport(message, field=field, limit=limit, fix="copy the zip again, or ask for a new export")
 
 
 def _content(archive: ZipReader, name: str) -> bytes | None:
