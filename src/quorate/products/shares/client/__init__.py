@@ -1,1 +1,1 @@
-"""Computing on shares, as the owner of the data sees it: tables, traced functions, and their jobs."""
+"""The data owner's side of computing on secret shares: tables, traced functions, and their jobs."""

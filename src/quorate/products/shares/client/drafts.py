@@ -1,4 +1,4 @@
-"""Makes the draft of a job on shares. Each submission of it deals fresh shares."""
+"""Builds the draft of a job on secret shares. Each submission of the draft splits the input into new shares."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ RUN_MS = 60_000
 ROUND_MS = 300
 SENT_BYTES_PER_MS = 1_000
 FUEL_PER_MS = 10**6
-"""The default time limit suits a slow machine on another continent, with a line of 1 MB a second."""
+"""These four constants set the default time limit. It suits a slow machine on another continent, at 1 MB a second."""
 
 
 class PlanOptions(TypedDict, total=False):
-    """`allow` names simulated parts. `Draft` explains the two names. None stands for the default."""
+    """Job options; None means the default. `allow` lists accepted simulated parts. `Draft` explains both names."""
 
     operators: str | Sequence[str] | None
     budget_micro: int | None
@@ -50,7 +50,7 @@ class PlanOptions(TypedDict, total=False):
 
 
 def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **options: Unpack[PlanOptions]) -> Draft:
-    """Raises a UserError for a plan that the checker refuses, arrays that are not as it states, or a wrong option."""
+    """Return the job's draft. Raises UserError for an invalid plan or option, or arrays that do not match the plan."""
     draft = plan_draft(plan, encode(plan), **options)
     require_inputs(plan, arrays)
     given = PlanInputs(draft.module, tuple(array.astype("<i8", copy=False).tobytes() for array in arrays))
@@ -58,7 +58,7 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
 
 
 def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft:
-    """A draft without its input. `code` is the program: the plan, or a value that holds it."""
+    """Return a draft without its input. `code` is the job's program: the encoded plan, or a value that contains it."""
     if unknown := options.keys() - PlanOptions.__optional_keys__:
         limit = ", ".join(sorted(PlanOptions.__optional_keys__))
         raise InvalidField(

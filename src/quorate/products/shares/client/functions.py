@@ -1,5 +1,5 @@
 # ruff: noqa: A001
-"""The functions of `quorate.shares`. Each takes secret values inside a program, and plain arrays anywhere."""
+"""The functions of `quorate.shares`. Each accepts plain arrays anywhere, and secret values inside a program."""
 
 from __future__ import annotations
 
@@ -160,7 +160,7 @@ def repeat(count: int, step: Callable[[T], T], state: T) -> T:
 
 
 def missing(name: str) -> NoReturn:
-    """For `qs.name`. Inside a program, the tracer raises the cause."""
+    """Raise AttributeError for an unknown `qs.name`. Inside a program, the tracer raises its `__cause__` instead."""
     cause = None if name.startswith("_") else unsupported(name, SUPPORTED)
     if name in SUPPORTED:
         cause = NotOnShares(f"there is no qs.{name}", fix=f"use numpy's {name}, which accepts secret values")

@@ -22,7 +22,7 @@ from quorate.tables import DataTable, column_of
 
 TRAINING_STEPS, TRAINING_STEPS_MAX = 8, 40
 BENDS, SLOPES = np.array([1.5, 4]), np.array([0.152, 0.068])
-"""Five straight lines that stay within 0.03 of the sigmoid. Operators can compare, but they cannot divide."""
+"""Define five line segments that stay within 0.03 of the sigmoid. Operators can compare, but they cannot divide."""
 INTERCEPT = "(intercept)"
 QUARTILES = (0.25, 0.5, 0.75)
 
@@ -39,7 +39,7 @@ def mean(values: Any) -> Any:
 
 @program
 def variance(values: Any, sample: bool = False) -> Any:
-    """Divides by the number of values, or for a `sample` by one less."""
+    """Return the variance. The divisor is the number of values, or one less for a `sample`."""
     if sample and values.size < 2:
         raise InvalidField(
             "the sample variance of a single value is undefined", field="sample", fix="pass at least two values"
@@ -57,14 +57,14 @@ def median(values: Any) -> Any:
 
 @program
 def quantile(values: Any, q: float | Sequence[float] = QUARTILES) -> Any:
-    """As in numpy: `q` is from 0 to 1, and values between two rows are interpolated. Several are named by their `q`."""
+    """Return the quantile `q` (0 to 1), interpolated as in numpy. For several, return a dictionary keyed by `q`."""
     found = qs.quantile(values, qs.public(q))
     return dict(zip((f"{level:.15g}" for level in np.ravel(q)), found.ravel(), strict=True)) if np.ndim(q) else found
 
 
 @program
 def histogram(values: Any, edges: Sequence[float]) -> Any:
-    """As in numpy: a bin holds its lower edge, and the last bin holds both."""
+    """Count the values in each bin. As in numpy, a bin includes its lower edge, and the last bin both edges."""
     if len(edges) < 2 or not np.all(np.diff(edges) > 0):
         raise InvalidField(
             "the bin edges must be at least two numbers in increasing order",
@@ -77,13 +77,13 @@ def histogram(values: Any, edges: Sequence[float]) -> Any:
 
 @program
 def counts(values: Any, categories: Sequence[str]) -> Any:
-    """The histogram of a column with these categories."""
+    """Count the values of a column in each of its categories."""
     return dict(zip(categories, qs.sum(qs.one_hot(values, len(categories)), axis=0), strict=True))
 
 
 @program
 def correlation(table: Any, columns: Sequence[str]) -> Any:
-    """Pearson's coefficient of two columns, or the matrix for more."""
+    """Return Pearson's coefficient of two columns, or the correlation matrix of more than two."""
     if len(columns) < 2:
         raise InvalidField(
             "a correlation needs at least two columns", field="columns", fix="pass at least two column names"
@@ -99,7 +99,7 @@ def correlation(table: Any, columns: Sequence[str]) -> Any:
 
 @program
 def regression(table: Any, target: str, on: Sequence[str]) -> Any:
-    """Least squares. The operators add up products, and your machine solves the small system of equations."""
+    """Fit a line by least squares. The operators sum products, and your machine solves the small linear system."""
     _require_others(target, on)
     try:
         data = table[[*on, target]]
@@ -113,21 +113,21 @@ def regression(table: Any, target: str, on: Sequence[str]) -> Any:
 
 @program
 def score(table: Any, on: Sequence[str], weights: Any, bias: Any = 0, units: Any = (), factor: float = 1) -> Any:
-    """The probability that a logistic regression gives to each row. If there are `units`, each column is first divided
-    by its own. The score is multiplied by `factor`."""
+    """Return the probability that a logistic regression gives to each row. If `units` is given, each column is first
+    divided by its unit. The score is multiplied by `factor` before the sigmoid."""
     return qs.sigmoid(_layer(_features(table, on, units), weights, bias) * factor)
 
 
 @program
 def classify(table: Any, on: Sequence[str], weights: Any, bias: Any = 0, units: Any = ()) -> Any:
-    """The class of each row. With a vector of weights it is 1 if the score is above 0. With a matrix, which has one
-    column for each class, it is the class with the highest score."""
+    """Return the class of each row. With a vector of weights, it is 1 if the score is above 0. With a matrix, which has
+    one column for each class, it is the class with the highest score."""
     return _class_of(_layer(_features(table, on, units), weights, bias))
 
 
 @program
 def network(table: Any, on: Sequence[str], layers: Sequence[tuple[Any, Any]], units: Any = ()) -> Any:
-    """The class of each row, from layers of (weights, bias) with ReLU between them."""
+    """Return the class of each row, computed by `layers` of (weights, bias) with ReLU between them."""
     values = _features(table, on, units)
     for weights, bias in layers[:-1]:
         values = qs.relu(_layer(values, weights, bias))
@@ -136,7 +136,7 @@ def network(table: Any, on: Sequence[str], layers: Sequence[tuple[Any, Any]], un
 
 @program
 def search(keys: Any, values: Any, wanted: Any) -> Any:
-    """How many rows have the wanted key, and the sum of their values. Each row gets the same work."""
+    """Return the number of rows with the wanted key, and the sum of their values. All rows are processed alike."""
     if np.isscalar(wanted):
         wanted = _among(keys, wanted)
     hits = keys == wanted
@@ -145,8 +145,10 @@ def search(keys: Any, values: Any, wanted: Any) -> Any:
 
 @program
 def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
-    """The weights of a logistic regression for a `training_set`, by gradient descent.
-    If the columns nearly separate the classes, the weights stay far from the best ones."""
+    """Fit the weights of a logistic regression to a `training_set` by gradient descent.
+
+    If the columns nearly separate the classes, the weights stay far from the optimum.
+    """
     if not 1 <= steps <= TRAINING_STEPS_MAX:
         raise InvalidField(
             f"training cannot take {steps} steps",
@@ -155,7 +157,7 @@ def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
             fix="pass a number within the limit, or omit the option",
         )
     x, y = data["features"], data["target"]
-    rate = 6 / len(x)  # the lines rise by at most 0.22, so each rate below 9 converges
+    rate = 6 / len(x)  # the approximated sigmoid's slope is at most 0.22, so any factor below 9 converges
 
     def step(weights: Any) -> Any:
         lines = 0.5 + qs.clip(qs.rescale(x @ weights, 4)[:, None], -BENDS, BENDS) @ SLOPES
@@ -167,8 +169,10 @@ def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
 
 
 def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, Any]:
-    """Makes the features uncorrelated and equally large on this machine, so that few steps are enough. `back` turns
-    the weights into those of the original columns, each in its own unit, so that a small one keeps its digits."""
+    """Prepare the data for `train` on this machine: decorrelate and normalize the features, so that few steps suffice.
+
+    `back` maps the weights to the original columns. Its rows are divided by `units`, so small ones keep their digits.
+    """
     _require_others(target, on)
     labels = table[target].values
     for at in np.flatnonzero((labels != 0) & (labels != 1))[:1]:
@@ -201,12 +205,12 @@ def _wide(columns: Sequence[Any], fault: CouldOverflow) -> Any:
 
 
 def _scatter(products: Any) -> Any:
-    """The sums of products of the distances from the means."""
+    """Return the scatter matrix: the sums of the products of the deviations from the means."""
     return products[1:, 1:] - qs.outer(products[0, 1:], products[0, 1:]) / products[0, 0]
 
 
 def _among(keys: Any, wanted: Any) -> Any:
-    """The wanted key as a secret whose range follows from the keys alone. What no key can be lies below them all."""
+    """Return `wanted` as a secret whose range depends only on `keys`. An impossible key becomes a value below them."""
     low, high = keys.low - 1, keys.high
     if keys.categories:
         wanted = keys.categories.index(wanted) if wanted in keys.categories else low
@@ -235,7 +239,7 @@ def _features(table: Any, on: Sequence[str], units: Sequence[Any]) -> Any:
 
 
 def require_layer(inputs: tuple[int, ...], weights: Any, bias: Any) -> None:
-    """`inputs` is the shape of what the layer gets."""
+    """Raise InvalidField unless the weights and the bias fit a layer whose input has the shape `inputs`."""
     shape = np.shape(weights)
     if len(inputs) != 2 or len(shape) > 2 or shape[:1] != inputs[1:]:
         said = f"weights of shape {shape} do not match {inputs[-1]} inputs"

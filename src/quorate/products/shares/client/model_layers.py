@@ -1,7 +1,7 @@
-"""Runs the first layers of a model on shares, up to its bottleneck. Input and weights are both secret.
+"""Runs the first layers of a model on shares, up to its bottleneck (a narrow layer). Input and weights are secret.
 
-The plan's only output is the bottleneck, and only the client opens it. A wider layer is never opened: least squares
-would give the input back.
+The plan's only output is the bottleneck, and only the client can read it. A wider layer is never revealed, because
+least squares could recover the input from it.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ OPERATORS: Mapping[str, Callable[..., Any]] = {
 
 
 def _hidden(array: Any) -> Any:
-    """An array of small numbers keeps three digits of its largest."""
+    """Return the array as a secret, with enough decimal places to keep three digits of its largest value."""
     largest = abs(array).max(initial=0)
     needed = 2 - floor(log10(largest)) if 0 < largest < 1 else 0
     return secret(array, places=min(max(PLACES, needed), PLACES_MAX))
 
 
 def draft_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, Any]) -> Draft:
-    """The value of its result is the bottleneck, by its name. Raises NotOnShares."""
+    """Return a draft whose result maps the bottleneck's name to its value. Raises NotOnShares."""
     if others := [step.operator for step in layers.steps if step.operator not in OPERATORS]:
         said = f"the layers before the bottleneck use {others[0][:80]}, which cannot run on secret shares"
         raise NotOnShares(

@@ -1,7 +1,7 @@
 """Turns the weights of a trained model into the arguments of `score`, `classify` and `network` of the library.
 
-Weights are exact if the plan has room for that. Otherwise a fixed number of places would wipe out a small weight that
-meets a large column. So columns and neurons are first scaled to at most 1, which changes no class and no probability.
+Weights are kept exact if the plan does not overflow. Otherwise they are rounded, which could erase the small weight of
+a large column. So columns and neurons are first scaled to at most 1, which changes no class and no probability.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from quorate.tables import Column, DataTable, column_of
 
 COMPARED_PLACES = 9
 SCORED_PLACES = 15
-"""A score is not compared, so it has more room."""
+"""`score` makes no comparisons, so its values can have more decimal places without overflow."""
 DIGITS_MIN = 3
-"""Of the terms of each row, at least so many digits must outlast the rounding."""
+"""The number of digits of each row's largest term that must survive the rounding."""
 SIZE_MAX = 1e100
 Layers = Sequence[tuple[Any, Any]]
 
@@ -31,7 +31,7 @@ Layers = Sequence[tuple[Any, Any]]
 def model_arguments(
     program: SharesProgram, table: DataTable, on: Sequence[str], layers: Layers, *, public: bool
 ) -> dict[str, Any]:
-    """`layers` has (weights, bias) as plain numbers. Raises BadTable if rounding would leave nothing of a row."""
+    """Return the arguments for a model of plain (weights, bias) `layers`. Raises BadTable if a row rounds to zero."""
     columns = [table[name] for name in on]
     layers = _checked(layers, len(on))
 
@@ -80,7 +80,7 @@ def _numbers(given: Any, name: str) -> Any:
 
 
 def _given(numbers: Any, name: str, places: int | None, public: bool) -> Any:
-    """With `places`, the numbers are at most 1. Without, they are kept exactly, or BadTable is raised."""
+    """Convert numbers for a plan. With `places`, they must be at most 1. Without, rounding raises BadTable."""
     if places is None:
         column = column_of(numbers, name)
         if not np.array_equal(column.values, numbers):
@@ -92,8 +92,10 @@ def _given(numbers: Any, name: str, places: int | None, public: bool) -> Any:
 
 
 def _scaled(layers: Layers, units: Any) -> tuple[Layers, float]:
-    """The layers for inputs that are divided by `units`, and the number by which their last outputs are divided.
-    A positive factor passes through ReLU, so each hidden neuron can have its own."""
+    """Return the layers rescaled for inputs that are divided by `units`, and the divisor of their final outputs.
+
+    A positive factor passes through ReLU unchanged, so each hidden neuron can have its own factor.
+    """
     scaled = []
     for number, (plain, bias) in enumerate(layers, 1):
         weights = (plain.T * units).T

@@ -266,7 +266,7 @@ class SharesProgram:
             return await compute.quote(draft)
 
     def _split(self, keywords: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-        """All options, and the keywords that are the function's own."""
+        """Split `keywords`. Return the program's options with their overrides, and the function's own keywords."""
         names = (keywords.keys() & OPTIONS) - inspect.signature(self._function).parameters.keys()
         options = self.options(**{name: keywords[name] for name in names}).stated
         return options, {name: value for name, value in keywords.items() if name not in names}

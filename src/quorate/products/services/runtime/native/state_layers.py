@@ -1,5 +1,5 @@
-"""The rules by which a state lies above the shipped files. They are those of edition 2 (`runtime/overlay.py`), and the
-stored form is the same, so a service keeps its data when it moves to the native edition."""
+"""Overlays a service's stored state on the files that its release ships. The rules and the stored format are those of
+edition 2 (`runtime/overlay.py`), so a service keeps its data when it moves to the native edition."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _SHOWN_CHARACTERS = 200
 
 
 class CallFailed(Exception):
-    """A call changes nothing, and its reply is the sentence `why`."""
+    """Raised when a call fails. The state stays unchanged, and the caller gets the message `why` with `status`."""
 
     def __init__(self, why: str, status: int = 500) -> None:
         self.why = why
@@ -44,7 +44,7 @@ class CallFailed(Exception):
 
 
 class Layers(NamedTuple):
-    """A directory of the release, and that of the state above it. All that is in a directory that `is_code` is code."""
+    """A shipped directory and the state's directory that overlays it. With `is_code`, all its content is code."""
 
     shipped: Digest = EMPTY_FOLDER
     stored: Digest = EMPTY_FOLDER
@@ -97,7 +97,7 @@ def merge_layers(pieces: Pieces, layers: Layers) -> dict[str, WantedFile | Layer
 
 
 def put_blocks(pieces: Pieces, blocks: Sequence[Digest], size_bytes: int) -> Digest:
-    """Store the lists above the data chunks of a file, and return the digest that `put_file` gives its content."""
+    """Store the list chunks that index a file's data `blocks`. Return the same digest as `put_file` would."""
     if size_bytes <= DATA_BYTES:
         return blocks[0]
     span = compute_child_bytes(size_bytes)
@@ -109,7 +109,7 @@ def put_blocks(pieces: Pieces, blocks: Sequence[Digest], size_bytes: int) -> Dig
 
 
 def is_side_file(folder: FolderRecord, name: str) -> bool:
-    """Return whether SQLite keeps the file beside a database, and it holds no data."""
+    """Return whether the file is an SQLite side file without data: a WAL index, or an empty log or journal."""
     if not name.endswith(SIDE_FILES):
         return False
     file = folder.entries[name]
@@ -120,7 +120,7 @@ def is_side_file(folder: FolderRecord, name: str) -> bool:
 
 
 class StateDraft:
-    """The next state of a directory. `made` has its new chunks, except for the data of the `unsaved` files."""
+    """Builds the next state. `made` collects the new chunks, except for the data of the files in `unsaved`."""
 
     def __init__(self, pieces: Pieces, skips_refused: bool = False) -> None:
         self.made = HeldPieces()
@@ -129,12 +129,12 @@ class StateDraft:
         self._skips_refused = skips_refused
 
     def put_difference(self, folder: FolderRecord, layers: Layers, path: str = "") -> tuple[Digest, int]:
-        """Return the digest and size of what the state needs to show `folder`, which was equal to `layers` before the
-        call. Raises CallFailed."""
+        """Store the overlay that turns the shipped directory into `folder`, and return its digest and size. `layers` is
+        the directory before the call. Raises CallFailed."""
         shipped = list_items(self._pieces, layers.shipped)
         stored = list_items(self._pieces, layers.stored)
         wanted = merge_layers(self._pieces, layers)
-        # What the code of this release hides is kept for a later one.
+        # Stored entries that this release's code hides are kept for a later release.
         code = {name for name in shipped if is_code(name)}
         kept = [item for name, item in stored.items() if name in code or name in CODE_FOLDERS]
         for name, entry in wanted.items():
@@ -156,7 +156,7 @@ class StateDraft:
     def _put_entry(
         self, folder: FolderRecord, name: str, before: WantedFile | Layers | None, stored: FolderItem | None, path: str
     ) -> FolderItem | None:
-        """Return the item of one entry of `folder`, or None if it is no part of a state. Raises CallFailed."""
+        """Store one entry of `folder`. Return its item, or None if the state omits it. Raises CallFailed."""
         entry = folder.entries[name]
         if name == REMOVED or name in CODE_FOLDERS:
             entry = RefusedEntry("has a reserved name")
@@ -201,7 +201,7 @@ class StateDraft:
 
 
 def _adds_nothing(item: FolderItem, shipped: FolderItem | None) -> bool:
-    """Return whether the app sees the same without this item in the state."""
+    """Return whether the item is redundant: the app would see the same if the state omitted it."""
     if shipped is None or shipped.is_folder != item.is_folder:
         return False
     return item.piece == (EMPTY_FOLDER if item.is_folder else shipped.piece)
@@ -212,7 +212,7 @@ def _show(path: str) -> str:
 
 
 def list_conflicts(pieces: Pieces, layers: Layers, path: str = "") -> Iterator[str]:
-    """Yield a sentence for each path at which release and state differ, and one hides the other."""
+    """Yield a message for each path at which the release and the state differ, so that one hides the other."""
     stored = list_items(pieces, layers.stored)
     removed = list_items(pieces, _get_folder(stored.get(REMOVED)))
     for name, item in list_items(pieces, layers.shipped).items():

@@ -1,6 +1,7 @@
-"""The supervisor of one native release. It keeps the template in its jail, and decides what each call has changed.
+"""The supervisor process of one native release. It runs the app in a jail and finds the files that each call changed.
 
-It has no key. It ends, together with all processes of the app, when the member's end of its socket closes.
+The *template* is the process that has imported the app and forks for each call. The supervisor holds no key. It exits,
+together with all processes of the app, when its parent (the service's member) closes the socket.
 """
 
 from __future__ import annotations
@@ -44,9 +45,9 @@ from quorate.products.services.runtime.piece_exchange import AskedPieces
 from quorate.products.services.runtime.runner_interface import IMPORT_FAILED
 
 CACHE_BYTES = 4 * MIB
-"""The files themselves are in the jail, so this is mostly for directories."""
+"""The size of the chunk cache. It holds mostly directory listings, because the files themselves are in the jail."""
 OWN_BYTES = 32 * MIB
-"""About what the supervisor itself needs."""
+"""The approximate memory use of the supervisor itself."""
 IDLE_POLL_S = 0.25
 CONFLICTS_TOLD = 8
 FAILURE_BYTES = 400
@@ -67,7 +68,7 @@ class AppSupervisor:
         self._log = CapturedStream(0)
 
     def answer(self, call: RunNativeCall) -> NativeCallEnded:
-        """Run a call, and return what it has left. Raises WorldError or OSError if this machine fails."""
+        """Run a call, and return its output and new state. Raises WorldError or OSError if this machine fails."""
         self._log = CapturedStream(0)
         ended = NativeCallEnded(call.folder, call.size_bytes)
         try:
@@ -94,12 +95,12 @@ class AppSupervisor:
         return msgspec.structs.replace(ended, log=log, is_leaving=self._files.is_spoiled, held_bytes=held_bytes)
 
     def check_idle_template(self) -> None:
-        """End a template that works although no call is running."""
+        """Kill the template if it uses processor time or too much memory while no call is running."""
         if self._jail is not None and not self._jail.is_resting():
             self._end_jail()
 
     def _start_app(self, call: RunNativeCall) -> bytes:
-        """Import and migrate in a process of their own, whose writes are kept. Raises CallFailed."""
+        """Import and migrate the app in a separate process, whose writes are kept. Raises CallFailed."""
         for is_second_try in (False, True):
             jail = self._launch(call, is_second_try)
             try:
@@ -118,7 +119,7 @@ class AppSupervisor:
         return output
 
     def _serve_request(self, call: RunNativeCall) -> bytes:
-        """Return the output of a fork. A template that is stale or dead is replaced. Raises CallFailed."""
+        """Serve a request in a fork and return the output. Replace a stale or dead template. Raises CallFailed."""
         if self._jail is not None:
             self._files.restore(call.folder)
             if self._files.has_open_files() and (output := self._fork(self._jail, call, CALL)) is not None:
@@ -169,7 +170,7 @@ class AppSupervisor:
         return self._read_output(call, code)
 
     def _launch(self, call: RunNativeCall, is_second_try: bool) -> TemplateJail:
-        """Replace the jail's processes by a new start of the command, on the state of the call."""
+        """Kill the jail's processes, restore the call's state, and start the app's command again."""
         self._end_jail()
         if self._files.is_spoiled:
             raise CallFailed("the app made a hard link, or changed a directory that is not its own")
@@ -186,7 +187,7 @@ class AppSupervisor:
         return self._jail
 
     def _finish_opens(self) -> bytes:
-        """Stop observing an import, and return what it has opened."""
+        """Stop watching the import, and return the encoded list of the files that it opened."""
         opens, self._opens = self._opens, None
         return opens.finish() if opens else b""
 
@@ -201,7 +202,7 @@ class AppSupervisor:
         return code
 
     def _read_output(self, call: RunNativeCall, exit_code: int) -> bytes:
-        """Return what the harness has answered. Raises CallFailed if that is no reply."""
+        """Return the reply of the harness. Raises CallFailed if the app failed or wrote no reply."""
         output = self._files.read_reply(call.output_bytes_max + 1)
         if output.startswith(FAILED):
             raise CallFailed(" ".join(output[1:FAILURE_BYTES].decode(errors="replace").splitlines()) or "it failed")
@@ -218,10 +219,10 @@ def _supervise(parent: ToParent) -> None:
     parent.send(frames.WorkerReady((), "", ""))
     check_at = 0.0
     while True:
-        if time.monotonic() >= check_at:  # also between calls that are too short for a poll of their own
+        if time.monotonic() >= check_at:  # checked here, because frequent calls prevent the poll's timeout
             supervisor.check_idle_template()
             check_at = time.monotonic() + IDLE_POLL_S
-        # The member sends nothing before it has the last answer, so no order waits in a buffer.
+        # The member waits for each response before it sends again, so `select` cannot miss a buffered request.
         if not select.select([0], [], [], IDLE_POLL_S)[0]:
             continue
         ended = supervisor.answer(parent.read())
@@ -231,20 +232,20 @@ def _supervise(parent: ToParent) -> None:
 
 
 def main() -> None:
-    """Serve the member on standard input, and tell it if this machine fails."""
+    """Serve the member's requests from standard input, and report a failure of this machine to the member."""
     parent = ToParent(ToNativeSupervisor)
     try:
         _supervise(parent)
     except WorldError as fault:
         parent.send(frames.Unfit(str(fault)))
     except OSError as fault:
-        parent.send(frames.Unfit(os.strerror(fault.errno or 0)))  # its own text may name a file of the app
+        parent.send(frames.Unfit(os.strerror(fault.errno or 0)))  # str(error) may name a file of the app
 
 
 class ImportOpens(FolderWatches):
-    """Tells the harness which files of the project an import has opened, by any library. The jail has no inotify(7).
+    """Records which project files the app's import opens, for the harness, which cannot use inotify(7) in the jail.
 
-    Observes the files that `project` has now. Make it while no process of the app lives.
+    It watches the files that `project` has now. Create it while no process of the app is running.
     """
 
     def __init__(self, project: Path) -> None:
@@ -264,7 +265,7 @@ class ImportOpens(FolderWatches):
                     self._changeable[watch, file.name] = path
 
     def finish(self) -> bytes:
-        """Return the content of `/call/opened`, and stop. At a limit of the kernel, every file counts as read."""
+        """Stop watching, and return the content of `/call/opened`. After an overflow, every file counts as read."""
         for watch, kinds, name in self._read():
             if kinds & OVERFLOW:
                 self._found |= dict.fromkeys(self._changeable.values(), READ)

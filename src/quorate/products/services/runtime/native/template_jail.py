@@ -1,7 +1,8 @@
-"""The processes of a native app, as their supervisor sees them. Nothing that they say is trusted.
+"""Controls the jailed processes of a native app for their supervisor. Nothing that they send is trusted.
 
-The template imports the app and sends `READY`. For each byte that it then gets, it forks, waits for the fork, and sends
-the fork's exit code as one byte. Requests and replies travel in files, so they never reach the template's memory.
+The template process imports the app and sends `READY`. For each byte that it then receives, it forks, waits for the
+fork, and sends its exit code as one byte. Requests and replies travel in files, so they never reach the template's
+memory.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from quorate.products.services.runtime.native.state_layers import CallFailed
 READY = b"R"
 CALL = b"C"
 FRESH_CALL = b"F"
-"""The template was imported on the state of this very call, so it cannot be stale."""
+"""Like `CALL`, but the template was imported on the state of this same call, so it cannot be stale."""
 DYING_S = 5.0
 IDLE_CPU_MS_MAX = 100
 _CREDENTIALS = struct.Struct("iII")
@@ -39,11 +40,11 @@ class LimitExceeded(CallFailed):
 
 
 class FilesExceeded(CallFailed):
-    """The app has left so many files that its supervisor ends, which frees them at once."""
+    """The app has left too many files. Its supervisor then exits, which frees them all at once."""
 
 
 class TemplateJail:
-    """One start of the app's command. `log` gets what its processes print."""
+    """One run of the app's command in a jail. `log` collects the output of its processes."""
 
     def __init__(self, backend: JailBackend, command: JailCommand) -> None:
         self.log = CapturedStream(command.limits.log_bytes)
@@ -71,7 +72,7 @@ class TemplateJail:
             os.set_blocking(stream, False)
 
     def await_ready(self, cpu_ms: int) -> bool:
-        """Wait for the import, and stop the template. Return False if it has exited instead. Raises LimitExceeded."""
+        """Wait for the import, then suspend the template. Return False if it has exited. Raises LimitExceeded."""
         said, self._template = self._await_byte(cpu_ms, "its import")
         if said != READY or not (fields := read_process_fields(self._template)):
             return False
@@ -88,10 +89,10 @@ class TemplateJail:
     def run_call(self, order: bytes, write_signal: int | None = None) -> int | None:
         """Have the template serve one call. Return the exit code of its fork, or None if the template has failed.
 
-        Only after an exit code are all other processes known to be dead. A read passes its `write_signal`. Raises
-        LimitExceeded.
+        The call's processes are known to be dead only if an exit code is returned. A read passes `write_signal`, a
+        descriptor that becomes readable when a write is waiting. Raises LimitExceeded.
         """
-        if self._imported_bytes is None:  # the first call has the state of the import
+        if self._imported_bytes is None:  # the first call runs on the state that the import left
             self._imported_bytes = max(0, scratch.used_bytes() - self._given_bytes)
         self._given_bytes = scratch.used_bytes() - self._imported_bytes
         self._given_entries = _count_entries()
@@ -123,7 +124,7 @@ class TemplateJail:
         return len(said) == 1 and sender == self._template and self._rest()
 
     def is_resting(self) -> bool:
-        """Return whether the template has stayed stopped since its last call. It can wake itself with a timer."""
+        """Return whether the template has stayed idle since its last call. It could resume itself with a timer."""
         usage = self._measure()
         self._idle_cpu_ms = usage.cpu_ms if self._idle_cpu_ms is None else self._idle_cpu_ms
         return usage.cpu_ms <= self._idle_cpu_ms + IDLE_CPU_MS_MAX and not self._exceeds_memory(usage)
@@ -158,7 +159,7 @@ class TemplateJail:
         return code
 
     def _await_byte(self, cpu_ms: int, what: str, write_signal: int | None = None) -> tuple[bytes, int]:
-        """Return what the jail sends next and the id of its sender, or nothing once the command has ended."""
+        """Return the jail's next message and the sender's process id, or (b"", 0) once the command has ended."""
         started = time.monotonic()
         poll_at = started + POLL_S
         first_cpu_ms = None
@@ -200,11 +201,11 @@ class TemplateJail:
         return usage
 
     def _exceeds_memory(self, usage: JailUsage) -> bool:
-        """The files that the call was given do not count, but all that it adds to them does."""
+        """Return whether memory use is over the limit. Files that the call adds count; its initial files do not."""
         return usage.memory_bytes - min(self._given_bytes, usage.disk_bytes) > self._limits.memory_bytes
 
     def _rest(self) -> bool:
-        """Kill all processes but the template, and stop that. Return whether this has worked."""
+        """Suspend the template and kill all other processes of the app. Return whether this succeeded."""
         try:
             os.kill(self._template, signal.SIGSTOP)
         except ProcessLookupError:
@@ -225,7 +226,7 @@ class TemplateJail:
         return True
 
     def _drain(self) -> None:
-        """Read what the pipes hold. One read empties a pipe of the usual size, and an app can enlarge it 16 times."""
+        """Empty the pipes into the log. A pipe of the default size takes one read; an app can enlarge it 16 times."""
         for _ in range(16):
             if not (ready := select.select(self._streams, [], [], 0)[0]):
                 return
@@ -246,6 +247,6 @@ def _count_entries() -> int:
 
 
 def _is_alive(pid: int) -> bool:
-    """A process whose first thread has exited looks like a zombie, although its other threads run."""
+    """Return whether any thread of the process runs. It looks like a zombie once its first thread has exited."""
     fields = read_process_fields(pid)
     return bool(fields) and (fields[0] not in b"ZX" or int(fields[17]) > 1)
