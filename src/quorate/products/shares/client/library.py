@@ -46,8 +46,8 @@ def variance(values: Any, sample: bool = False) -> Any:
         )
     try:
         return qs.var(values, ddof=int(sample))
-    except CouldOverflow as fault:
-        return _scatter(_wide([values], fault))[0, 0] / (values.size - int(sample))
+    except CouldOverflow as error:
+        return _scatter(_compute_wide_products([values], error))[0, 0] / (values.size - int(sample))
 
 
 @program
@@ -90,8 +90,8 @@ def correlation(table: Any, columns: Sequence[str]) -> Any:
         )
     try:
         matrix = qs.corrcoef(table[list(columns)].T)
-    except CouldOverflow as fault:
-        scatter = _scatter(_wide([table[name] for name in columns], fault))
+    except CouldOverflow as error:
+        scatter = _scatter(_compute_wide_products([table[name] for name in columns], error))
         deviations = qs.sqrt(np.diag(scatter))
         matrix = qs.clip(scatter / qs.outer(deviations, deviations), -1, 1)
     return matrix[0, 1] if len(columns) == 2 else matrix
@@ -100,14 +100,14 @@ def correlation(table: Any, columns: Sequence[str]) -> Any:
 @program
 def regression(table: Any, target: str, on: Sequence[str]) -> Any:
     """Fit a line by least squares. The operators sum products, and your machine solves the small linear system."""
-    _require_others(target, on)
+    _require_features(target, on)
     try:
         data = table[[*on, target]]
         sums = qs.sum(data, axis=0)
         top = qs.concatenate([np.array([len(data)]), sums])
         system = np.vstack([top, np.column_stack([sums, data.T @ data])])
-    except CouldOverflow as fault:
-        system = _wide([table[name] for name in (*on, target)], fault)
+    except CouldOverflow as error:
+        system = _compute_wide_products([table[name] for name in (*on, target)], error)
     return dict(zip([INTERCEPT, *on], qs.solve(system[:-1, :-1], system[:-1, -1]), strict=True))
 
 
@@ -138,7 +138,7 @@ def network(table: Any, on: Sequence[str], layers: Sequence[tuple[Any, Any]], un
 def search(keys: Any, values: Any, wanted: Any) -> Any:
     """Return the number of rows with the wanted key, and the sum of their values. All rows are processed alike."""
     if np.isscalar(wanted):
-        wanted = _among(keys, wanted)
+        wanted = _hide_search_key(keys, wanted)
     hits = keys == wanted
     return {"found": qs.sum(hits), "value": qs.sum(hits * values)}
 
@@ -173,7 +173,7 @@ def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, 
 
     `back` maps the weights to the original columns. Its rows are divided by `units`, so small ones keep their digits.
     """
-    _require_others(target, on)
+    _require_features(target, on)
     labels = table[target].values
     for at in np.flatnonzero((labels != 0) & (labels != 1))[:1]:
         fix = "choose a target column of 0 and 1, or list its two categories"
@@ -197,10 +197,10 @@ def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, 
     }
 
 
-def _wide(columns: Sequence[Any], fault: CouldOverflow) -> Any:
+def _compute_wide_products(columns: Sequence[Any], error: CouldOverflow) -> Any:
     products = sums_of_products(columns)
     if products is None:
-        raise fault
+        raise error
     return products
 
 
@@ -209,7 +209,7 @@ def _scatter(products: Any) -> Any:
     return products[1:, 1:] - qs.outer(products[0, 1:], products[0, 1:]) / products[0, 0]
 
 
-def _among(keys: Any, wanted: Any) -> Any:
+def _hide_search_key(keys: Any, wanted: Any) -> Any:
     """Return `wanted` as a secret whose range depends only on `keys`. An impossible key becomes a value below them."""
     low, high = keys.low - 1, keys.high
     if keys.categories:
@@ -223,7 +223,7 @@ def _among(keys: Any, wanted: Any) -> Any:
     return qs.secret(wanted if low < wanted <= high and wanted % 1 == 0 else low, range=(low, high))
 
 
-def _require_others(target: str, on: Sequence[str]) -> None:
+def _require_features(target: str, on: Sequence[str]) -> None:
     if isinstance(on, str) or not on or len({target, *on}) <= len(on):
         raise InvalidField(
             "the feature columns must be a list of distinct columns, without the target",
@@ -242,8 +242,8 @@ def require_layer(inputs: tuple[int, ...], weights: Any, bias: Any) -> None:
     """Raise InvalidField unless the weights and the bias fit a layer whose input has the shape `inputs`."""
     shape = np.shape(weights)
     if len(inputs) != 2 or len(shape) > 2 or shape[:1] != inputs[1:]:
-        said = f"weights of shape {shape} do not match {inputs[-1]} inputs"
-        raise InvalidField(said, field="weights", fix="pass one weight, or one row of weights, for each input")
+        message = f"weights of shape {shape} do not match {inputs[-1]} inputs"
+        raise InvalidField(message, field="weights", fix="pass one weight, or one row of weights, for each input")
     if np.shape(bias) not in ((), (1,), shape[1:]):
         raise InvalidField(
             f"the model's bias has {np.size(bias)} numbers, which does not match the outputs of its weights",

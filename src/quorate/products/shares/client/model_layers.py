@@ -21,9 +21,9 @@ from quorate.tables.fixed_point import PLACES_MAX
 PLACES = 5
 
 
-def _gemm(left: Any, right: Any, bias: Any = 0, **of: Any) -> Any:
-    product = (left.T if of.get("transA") else left) @ (right.T if of.get("transB") else right)
-    return product * of.get("alpha", 1) + bias * of.get("beta", 1)
+def _gemm(left: Any, right: Any, bias: Any = 0, **attrs: Any) -> Any:
+    product = (left.T if attrs.get("transA") else left) @ (right.T if attrs.get("transB") else right)
+    return product * attrs.get("alpha", 1) + bias * attrs.get("beta", 1)
 
 
 OPERATORS: Mapping[str, Callable[..., Any]] = {
@@ -38,7 +38,7 @@ OPERATORS: Mapping[str, Callable[..., Any]] = {
 }
 
 
-def _hidden(array: Any) -> Any:
+def _make_secret(array: Any) -> Any:
     """Return the array as a secret, with enough decimal places to keep three digits of its largest value."""
     largest = abs(array).max(initial=0)
     needed = 2 - floor(log10(largest)) if 0 < largest < 1 else 0
@@ -48,9 +48,9 @@ def _hidden(array: Any) -> Any:
 def draft_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, Any]) -> Draft:
     """Return a draft whose result maps the bottleneck's name to its value. Raises NotOnShares."""
     if others := [step.operator for step in layers.steps if step.operator not in OPERATORS]:
-        said = f"the layers before the bottleneck use {others[0][:80]}, which cannot run on secret shares"
+        message = f"the layers before the bottleneck use {others[0][:80]}, which cannot run on secret shares"
         raise NotOnShares(
-            said,
+            message,
             field="privacy",
             limit=", ".join(OPERATORS),
             fix="pass --privacy split to run those layers on this machine",
@@ -63,5 +63,5 @@ def draft_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, A
         return {step.output: values[step.output]}
 
     arrays = unpacked_arrays(layers.weights) | unpacked_arrays(tensors)
-    hidden = {name: _hidden(array.astype(float)) for name, array in arrays.items()}
+    hidden = {name: _make_secret(array.astype(float)) for name, array in arrays.items()}
     return SharesProgram(first_layers, {"places": PLACES, **options}).draft(hidden)

@@ -33,14 +33,17 @@ def model_arguments(
 ) -> dict[str, Any]:
     """Return the arguments for a model of plain (weights, bias) `layers`. Raises BadTable if a row rounds to zero."""
     columns = [table[name] for name in on]
-    layers = _checked(layers, len(on))
+    layers = _check_layers(layers, len(on))
 
     def arguments(plain: Layers, places: int | None) -> dict[str, Any]:
         made = []
         for number, (weights, bias) in enumerate(plain, 1):
             ending = f" {number}" if program is library.network else ""
             made.append(
-                [_given(weights, f"weights{ending}", places, public), _given(bias, f"bias{ending}", places, public)]
+                [
+                    _to_argument(weights, f"weights{ending}", places, public),
+                    _to_argument(bias, f"bias{ending}", places, public),
+                ]
             )
         model = {"layers": made} if program is library.network else {"weights": made[0][0], "bias": made[0][1]}
         return {"table": table, "on": on, **model}
@@ -49,20 +52,20 @@ def model_arguments(
         exact = arguments(layers, None)
         if program.trace(**exact).is_exact:
             return exact
-    units = [Fraction(2 ** max(-one.low, one.high).bit_length(), 10**one.places) for one in columns]
-    scaled, factor = _scaled(layers, np.array(units, float))
+    units = [Fraction(2 ** max(-column.low, column.high).bit_length(), 10**column.places) for column in columns]
+    scaled, factor = _scale_layers(layers, np.array(units, float))
     places = SCORED_PLACES if program is library.score else COMPARED_PLACES
-    sizes = abs(np.column_stack([one.values for one in columns]) / np.array(units, float))
+    sizes = abs(np.column_stack([column.values for column in columns]) / np.array(units, float))
     terms = (sizes @ abs(scaled[0][0]) + abs(scaled[0][1])).reshape(len(sizes), -1).max(axis=1)
     for at in np.flatnonzero((terms > 0) & (terms < 10.0 ** (DIGITS_MIN - places)))[:1]:
-        said = "this row is so small compared with the largest that it would round to zero"
+        message = "this row is so small compared with the largest that it would round to zero"
         fix = "use fewer --places and weights with fewer digits, or put large and small rows into separate tables"
-        raise BadTable(said, field=table.place(on[0], at), fix=fix)
+        raise BadTable(message, field=table.place(on[0], at), fix=fix)
     return arguments(scaled, places) | {"units": units} | ({"factor": factor} if program is library.score else {})
 
 
-def _checked(layers: Layers, inputs: int) -> Layers:
-    arrays = [(_numbers(weights, "weights"), _numbers(bias, "bias")) for weights, bias in layers]
+def _check_layers(layers: Layers, inputs: int) -> Layers:
+    arrays = [(_parse_numbers(weights, "weights"), _parse_numbers(bias, "bias")) for weights, bias in layers]
     shape = (1, inputs)
     for weights, bias in arrays:
         library.require_layer(shape, weights, bias)
@@ -70,7 +73,7 @@ def _checked(layers: Layers, inputs: int) -> Layers:
     return arrays
 
 
-def _numbers(given: Any, name: str) -> Any:
+def _parse_numbers(given: Any, name: str) -> Any:
     with contextlib.suppress(ValueError, TypeError, OverflowError):
         array = np.array(given)
         if array.size and array.dtype.kind != "U" and np.all(abs(array.astype(float)) < SIZE_MAX):
@@ -79,7 +82,7 @@ def _numbers(given: Any, name: str) -> Any:
     raise InvalidField("a value of the model is missing or is not a valid number", field=name, fix=fix)
 
 
-def _given(numbers: Any, name: str, places: int | None, public: bool) -> Any:
+def _to_argument(numbers: Any, name: str, places: int | None, public: bool) -> Any:
     """Convert numbers for a plan. With `places`, they must be at most 1. Without, rounding raises BadTable."""
     if places is None:
         column = column_of(numbers, name)
@@ -91,7 +94,7 @@ def _given(numbers: Any, name: str, places: int | None, public: bool) -> Any:
     return public_value(column.values) if public else column
 
 
-def _scaled(layers: Layers, units: Any) -> tuple[Layers, float]:
+def _scale_layers(layers: Layers, units: Any) -> tuple[Layers, float]:
     """Return the layers rescaled for inputs that are divided by `units`, and the divisor of their final outputs.
 
     A positive factor passes through ReLU unchanged, so each hidden neuron can have its own factor.

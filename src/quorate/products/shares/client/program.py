@@ -111,7 +111,7 @@ def program(
     return functools.partial(SharesProgram, options=options) if function is None else SharesProgram(function, options)
 
 
-def _say_who(job: str, operators: Sequence[str]) -> None:
+def _print_operators(job: str, operators: Sequence[str]) -> None:
     if operators:
         who = f"{len(operators)} operators compute job {job[:12]}: {', '.join(operators)}."
         print(who, TWO_CAN_READ, file=sys.stderr)
@@ -276,4 +276,4 @@ class SharesProgram:
 
     def _attempts(self, keywords: dict[str, Any]) -> tuple[int, Any]:
         options = self._split(keywords)[0]
-        return options.get("attempts", ATTEMPTS), options.get("submitted", _say_who)
+        return options.get("attempts", ATTEMPTS), options.get("submitted", _print_operators)

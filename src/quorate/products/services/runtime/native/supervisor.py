@@ -79,14 +79,14 @@ class AppSupervisor:
             letters = self._files.read_sent("send")
             state = self._files.draft_state(call.folder, call.size_bytes, is_kept=not call.is_read)
             ended = NativeCallEnded(*state, output, events=events, letters=letters, pieces=self._pieces.made())
-        except FilesExceeded as fault:
-            return msgspec.structs.replace(ended, failure=fault.why, is_leaving=True)
-        except CallFailed as fault:
-            ended = msgspec.structs.replace(ended, failure=fault.why, status=fault.status)
-        except MalformedBytes as fault:
-            return msgspec.structs.replace(ended, failure=f"the program cannot be used: {fault}", is_leaving=True)
-        except OSError as fault:
-            if fault.errno != errno.ENOSPC:
+        except FilesExceeded as error:
+            return msgspec.structs.replace(ended, failure=error.why, is_leaving=True)
+        except CallFailed as error:
+            ended = msgspec.structs.replace(ended, failure=error.why, status=error.status)
+        except MalformedBytes as error:
+            return msgspec.structs.replace(ended, failure=f"the program cannot be used: {error}", is_leaving=True)
+        except OSError as error:
+            if error.errno != errno.ENOSPC:
                 raise
             failure = "the files of the app do not fit into its memory and its state together"
             return msgspec.structs.replace(ended, failure=failure, status=507, is_leaving=True)
@@ -144,14 +144,14 @@ class AppSupervisor:
             self._log = jail.log
             self._read_output(call, code)
             raise CallFailed("it ended during its import; its log may say why")
-        except CallFailed as fault:
+        except CallFailed as error:
             self._end_jail()
-            raise type(fault)(f"{IMPORT_FAILED}{fault.why}") from None
+            raise type(error)(f"{IMPORT_FAILED}{error.why}") from None
 
-    def _fork(self, jail: TemplateJail, call: RunNativeCall, order: bytes) -> bytes | None:
+    def _fork(self, jail: TemplateJail, call: RunNativeCall, command: bytes) -> bytes | None:
         """Return the output of one fork, or None if the template cannot serve the call. Raises CallFailed."""
         try:
-            code = jail.run_call(order, self._setup.write_signal if call.is_read else None)
+            code = jail.run_call(command, self._setup.write_signal if call.is_read else None)
         except LimitExceeded:
             can_go_on = jail.abort_call()
             jail.require_few_files()
@@ -236,10 +236,10 @@ def main() -> None:
     parent = ToParent(ToNativeSupervisor)
     try:
         _supervise(parent)
-    except WorldError as fault:
-        parent.send(frames.Unfit(str(fault)))
-    except OSError as fault:
-        parent.send(frames.Unfit(os.strerror(fault.errno or 0)))  # str(error) may name a file of the app
+    except WorldError as error:
+        parent.send(frames.Unfit(str(error)))
+    except OSError as error:
+        parent.send(frames.Unfit(os.strerror(error.errno or 0)))  # str(error) may name a file of the app
 
 
 class ImportOpens(FolderWatches):

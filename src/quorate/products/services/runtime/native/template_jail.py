@@ -73,20 +73,20 @@ class TemplateJail:
 
     def await_ready(self, cpu_ms: int) -> bool:
         """Wait for the import, then suspend the template. Return False if it has exited. Raises LimitExceeded."""
-        said, self._template = self._await_byte(cpu_ms, "its import")
-        if said != READY or not (fields := read_process_fields(self._template)):
+        data, self._template = self._await_byte(cpu_ms, "its import")
+        if data != READY or not (fields := read_process_fields(self._template)):
             return False
         self._lasting |= {self._template, int(fields[1])}
         usage = self._measure()
         self.template_bytes = usage.memory_bytes - usage.disk_bytes
-        return self._rest()
+        return self._suspend()
 
     def await_exit(self, cpu_ms: int) -> None:
         """Wait until the command has ended. Raises LimitExceeded."""
         self._line.close()
         self._await_byte(cpu_ms, "its start")
 
-    def run_call(self, order: bytes, write_signal: int | None = None) -> int | None:
+    def run_call(self, command: bytes, write_signal: int | None = None) -> int | None:
         """Have the template serve one call. Return the exit code of its fork, or None if the template has failed.
 
         The call's processes are known to be dead only if an exit code is returned. A read passes `write_signal`, a
@@ -99,12 +99,12 @@ class TemplateJail:
         self.log = CapturedStream(self._limits.log_bytes)
         self._idle_cpu_ms = None
         try:
-            self._line.send(order)
+            self._line.send(command)
             os.kill(self._template, signal.SIGCONT)
         except OSError:
             return None
-        said, sender = self._await_byte(self._limits.run_ms, "one request", write_signal)
-        return said[0] if len(said) == 1 and sender == self._template and self._rest() else None
+        data, sender = self._await_byte(self._limits.run_ms, "one request", write_signal)
+        return data[0] if len(data) == 1 and sender == self._template and self._suspend() else None
 
     def require_few_files(self) -> None:
         """Raise FilesExceeded if the new files alone exceed a limit. They can be written between two polls."""
@@ -120,8 +120,8 @@ class TemplateJail:
         """Kill the processes of a call that has exceeded a limit. Return whether the template can serve the next."""
         if not (self._kill_others() and select.select([self._line], [], [], DYING_S)[0]):
             return False
-        said, sender = self._receive()
-        return len(said) == 1 and sender == self._template and self._rest()
+        data, sender = self._receive()
+        return len(data) == 1 and sender == self._template and self._suspend()
 
     def is_resting(self) -> bool:
         """Return whether the template has stayed idle since its last call. It could resume itself with a timer."""
@@ -158,7 +158,7 @@ class TemplateJail:
                 self._jail.require_command_ran(bytes(self.log.kept))
         return code
 
-    def _await_byte(self, cpu_ms: int, what: str, write_signal: int | None = None) -> tuple[bytes, int]:
+    def _await_byte(self, cpu_ms: int, phase: str, write_signal: int | None = None) -> tuple[bytes, int]:
         """Return the jail's next message and the sender's process id, or (b"", 0) once the command has ended."""
         started = time.monotonic()
         poll_at = started + POLL_S
@@ -185,15 +185,15 @@ class TemplateJail:
             if is_long and write_signal is not None and select.select([write_signal], [], [], 0)[0]:
                 raise LimitExceeded("a slow read was ended, because a write was waiting", INTERRUPTED)
             if usage.cpu_ms - first_cpu_ms > cpu_ms or (time.monotonic() - started) * 1000 > WALL_FACTOR * cpu_ms:
-                raise LimitExceeded(f"the app used up the {cpu_ms / 1000:g} s of {what}; does it loop, or wait?")
+                raise LimitExceeded(f"the app used up the {cpu_ms / 1000:g} s of {phase}; does it loop, or wait?")
             poll_at = time.monotonic() + POLL_S
 
     def _receive(self) -> tuple[bytes, int]:
         try:
-            said, notes, _, _ = self._line.recvmsg(2, socket.CMSG_LEN(_CREDENTIALS.size))
+            data, ancillary, _, _ = self._line.recvmsg(2, socket.CMSG_LEN(_CREDENTIALS.size))
         except OSError:
             return b"", 0
-        return said, _CREDENTIALS.unpack(notes[0][2])[0] if notes else 0
+        return data, _CREDENTIALS.unpack(ancillary[0][2])[0] if ancillary else 0
 
     def _measure(self) -> JailUsage:
         usage = JailUsage(self._limits.memory_bytes + min(self._given_bytes, scratch.used_bytes()), self._process.pid)
@@ -204,7 +204,7 @@ class TemplateJail:
         """Return whether memory use is over the limit. Files that the call adds count; its initial files do not."""
         return usage.memory_bytes - min(self._given_bytes, usage.disk_bytes) > self._limits.memory_bytes
 
-    def _rest(self) -> bool:
+    def _suspend(self) -> bool:
         """Suspend the template and kill all other processes of the app. Return whether this succeeded."""
         try:
             os.kill(self._template, signal.SIGSTOP)
