@@ -103,7 +103,7 @@ class Releases:
         return ReleasesView(members.protocol, members.upgrades[members.protocol], rows)
 
     async def upgrade(self, order: UpgradeOrder) -> UpgradeView:
-        """Upgrade the protocol, and return once it is active. Raise OtherVersion if a member is not ready."""
+        """Upgrade the protocol (idempotently), and wait for it. Raise OtherVersion if a member is not ready."""
         node, wanted = self._node, order.protocol or NEWEST
         before = node.members.protocol
         node.part(Governance).require_governor()

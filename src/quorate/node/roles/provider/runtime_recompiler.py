@@ -21,8 +21,7 @@ COMMAND = (*PYTHON, "-m", "quorate.node.roles.provider.runtime_recompiler")
 
 
 async def prepare_again(store: RuntimeStore, guest_memory_bytes: int) -> None:
-    """Try once to recompile each outdated runtime that fits this memory. Log failures, as `store.diagnose` shows
-    them."""
+    """Try once to recompile each outdated runtime that fits this memory. `store.diagnose` then reports failures."""
     for known in published():
         if known.runtime.memory_bytes_min > guest_memory_bytes or not store.is_for_another_build(known):
             store.recompilation_ended.add(known.name)

@@ -53,7 +53,7 @@ class Shortfalls:
         needs = self._needs[account]
         try:
             while needs:
-                # Count before reading the balance, so that it includes the credits of any job not counted.
+                # Count the other jobs first: one that ends meanwhile has then already released its credits.
                 others = sum(
                     key not in needs and one.value.core.requester == account for key, one in self._live.items()
                 )

@@ -20,12 +20,11 @@ from quorate.verify.methods import method_of
 
 AGAIN_MS = 1_000
 STRAGGLERS_MS = 10_000
-"""If enough providers have responded, the others get until this long after the request, as an enclave may be
-starting."""
+"""Once enough providers respond, the rest get until this long after the request, as an enclave may be starting."""
 
 
 class _Gathering(NamedTuple):
-    """One pending client request. `answers` has an entry for each provider of each agreement; `news` signals one."""
+    """A client's pending request. `answers` has an entry per agreement and provider. Each response sets `news`."""
 
     nonce: bytes
     answers: dict[tuple[Digest, NodeId], MemberEvidence | None]

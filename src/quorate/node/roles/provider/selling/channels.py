@@ -115,8 +115,7 @@ class PayeeChannels(ChannelSide):
         return "the payer owes in another channel" if owes_elsewhere else ""
 
     def withholds(self, key: bytes, closing: Message, turn: Turn) -> bool:
-        """Hold back a RoundClose if the payer owes a slice, and return whether so. The reply would reveal the
-        result."""
+        """Return whether to delay a RoundClose because the payer owes a slice. Responding would release the result."""
         state = self._leases().live.get(key)
         if state is None or state.stage != "committed" or not state.terms.channel or closing.sender != state.node:
             return False
