@@ -1,7 +1,5 @@
-"""What a provider does unpaid for each organisation (docs/adr/services.md).
-
-The ledger says who belongs to which, and from when the caps hold. Only the provider can measure the use.
-"""
+"""Caps on the unpaid work that a provider does for each organisation (docs/adr/services.md). The ledger records each
+account's organisation, and from when the caps apply. Only the provider can measure the usage."""
 
 from __future__ import annotations
 
@@ -18,7 +16,7 @@ UPLOADS = Cap("uploads", most=2048 * MIB, hourly=1024 * MIB)
 
 
 class OrganisationCaps:
-    """Get it with `node.part`. Ask it about the node of a job: a requester can make new accounts, but no new nodes."""
+    """The allowances; get it with `node.part`. Pass it a job's node, since a requester can create accounts freely."""
 
     def __init__(self, node: Node) -> None:
         self._members, self._now = node.members, node.now
@@ -34,7 +32,8 @@ class OrganisationCaps:
         self._sole_buyer = buyers.pop() if len(buyers) == 1 else ""
 
     def share_of(self, account: NodeId) -> str:
-        """The organisation whose share it uses. Empty under a protocol without caps, and for the only buyer."""
+        """Return the organisation whose caps apply, or an empty string if the protocol has none or it is the only
+        buyer."""
         if self._known != self._members.known:
             self._read_members()
         organisation = self._organisations.of(account)
@@ -42,7 +41,7 @@ class OrganisationCaps:
         return organisation if is_capped else ""
 
     def allowance(self, cap: Cap, account: NodeId) -> Allowance | None:
-        """None if it has no cap."""
+        """Return the allowance under `cap` of the account's organisation, or None if it is not capped."""
         if not (organisation := self.share_of(account)):
             return None
         if (cap, organisation) not in self._allowances:

@@ -1,8 +1,6 @@
-"""Sends package files between nodes, for machines whose index lacks them. A peer asks for ranges of a file as for those
-of a blob, with its SHA-256 in the place of the digest.
-
-Every node lends the packages of the runtimes. For wheels, see `wheels.py` of the provider and of the requester.
-"""
+"""Transfers package files between nodes, for machines whose package index lacks them. A peer requests ranges of a file
+as it does for a blob, with the file's SHA-256 as the digest. Every node serves the packages of the runtimes. For
+wheels, see `wheels.py` of the provider and of the requester."""
 
 from __future__ import annotations
 
@@ -28,7 +26,7 @@ BYTES_PER_S_MIN = 100_000
 
 
 def patience_s(size_bytes: int) -> float:
-    """How long a file may take. A peer that sends it drop by drop costs no more."""
+    """Return the timeout for a whole download, so that a peer that sends very slowly cannot delay it further."""
     return BEGIN_S + size_bytes / BYTES_PER_S_MIN
 
 
@@ -40,7 +38,7 @@ async def download(
     sources: Sequence[NodeId],
     others: Sequence[NodeId],
 ) -> bool:
-    """Whether the right bytes came into `file`. The `sources` have them, and `others` may. Raises OSError."""
+    """Download into `file`, and return whether it succeeded. The `sources` have the file, and `others` may have it."""
     arriving, digest = _ArrivingFile(file), Digest(sha256)
     await arriving.discard(digest)
     try:
@@ -63,7 +61,7 @@ async def file_range(files: PackageFiles, sha256: bytes, offset: int, size: int)
 
 
 async def wait_while(is_wanted: Callable[[], bool], task: asyncio.Future[Any]) -> None:
-    """Waits until `task` is done or not wanted. Only if the waiting is cancelled, the task is too."""
+    """Wait until `task` is done or no longer wanted. The task is cancelled only if this wait is cancelled."""
     try:
         while is_wanted() and not task.done():
             await asyncio.wait([task], timeout=PAUSE_S)
@@ -80,7 +78,7 @@ async def lend_runtime_package(
 
 
 async def runtime_package_from_peers(node: Node, sha256: bytes) -> bytes:
-    """Raises UnknownBlob. The largest one is smaller than the largest blob, so it may lie in memory."""
+    """Download a runtime package into memory (none is larger than a blob), or raise UnknownBlob."""
     size_bytes, file = _runtime_sizes().get(sha256), io.BytesIO()
     await node.contacts.look_for_lenders()
     peers = sorted(node.peers() - {node.node_id})
@@ -98,7 +96,7 @@ def _runtime_sizes() -> dict[bytes, int]:
 
 
 class _ArrivingFile:
-    """The `Downloads` of one package file."""
+    """Implements `Downloads` for one package file, and checks its SHA-256."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file

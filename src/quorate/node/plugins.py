@@ -37,18 +37,19 @@ class LocalWorkers(NamedTuple):
 
 
 class ProviderPlugin(Protocol):
-    """A plugin inherits from this class, and overrides what it needs. It gets its messages with `node.read`."""
+    """The base class of a provider's plugins, which override what they need. They register messages with
+    `node.read`."""
 
     def wrap(self, engine: Engine, offer: Offer) -> Engine:
-        """The engine that runs all tasks after the self-test."""
+        """Return the engine that runs all tasks after the self-test, which may wrap `engine`."""
         return engine
 
     def extend(self, offer: Offer) -> Offer:
-        """The measured offer, with what the plugin sells."""
+        """Return the measured offer, extended by what the plugin sells."""
         return offer
 
     def capabilities(self) -> tuple[str, ...]:
-        """What the plugin can run at this moment. The offer follows each change."""
+        """Return the capabilities that the plugin currently adds. The offer is updated when they change."""
         return ()
 
     def restore(self, turn: Turn) -> None:
@@ -61,7 +62,7 @@ class ProviderPlugin(Protocol):
         return None
 
     def missed_settlement(self, job: Job, agreement: bytes) -> None:
-        """Called when the ledger has forgotten the agreement of an open lease."""
+        """Called when the ledger no longer has the agreement of a job that is still open at this provider."""
         return
 
     async def close(self) -> None:
@@ -69,7 +70,7 @@ class ProviderPlugin(Protocol):
 
 
 class ContractPlugin(Protocol):
-    """What a requester needs for jobs that call a contract. `ContractHandler` implements and describes it."""
+    """What a requester needs for jobs that call a contract. `ContractHandler` implements and documents the methods."""
 
     def panel_prices(self, contract: Digest) -> tuple[Prices, ...] | None: ...
 

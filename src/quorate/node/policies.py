@@ -1,4 +1,4 @@
-"""The policies by which one node decides. A node without any never loads the library for their rules."""
+"""The policies that one node enforces. A node without policies never imports the rule library."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OfPerson = Callable[[str, Collection[str], int], IssuersClaims]
 
 
 def reader_facts(caller: Caller, book: Rulebook, of_person: OfPerson, now_ms: int) -> Fields:
-    """Only a key that has signed in is a person. A token proves nothing, whoever has made it."""
+    """Return the facts about a reader. Only a signed-in key has claims; a token has none, whoever created it."""
     account = did_of(caller.account) if caller.account else ""
     is_read = any("proven" in one.at["read"].fields for one in book.policies)
     claims = of_person(account, book.issuers, now_ms) if account and is_read else {}
@@ -26,7 +26,7 @@ def reader_facts(caller: Caller, book: Rulebook, of_person: OfPerson, now_ms: in
 
 
 class NodePolicies:
-    """`write` takes a line for the access log: caller, endpoint, object and outcome."""
+    """A node's policies. `write` adds a line to the access log: caller, endpoint, object and outcome."""
 
     def __init__(self, store: Store) -> None:
         self.book = Rulebook.from_bytes(store.load(*ROW) or b"")
@@ -35,7 +35,7 @@ class NodePolicies:
         self.write: Callable[[Caller, str, str, str], None] = lambda caller, endpoint, about, outcome: None
 
     def asked(self, question: Question, job: bytes, caller: Caller = OWNER) -> Decision:
-        """Decides, and records that decision and those of the shadow policies."""
+        """Decide `question` by the enforced policies, and log that decision and those of the shadow policies."""
         decision = decide(self.book.enforced, question)
         shadows = tuple(decide([policy], question).line for policy in self.book.shadows)
         self.record(question.at, job, decision.line, shadows, caller)

@@ -1,4 +1,4 @@
-"""The outside world of one node."""
+"""The interfaces through which a node reaches the outside world."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.ports import Chain, Chunks, Clock, Copies, Entropy, Store, Transpor
 
 
 class Ports(NamedTuple):
-    """The ports of one node. `lacking` says why the disk has too little room for new work, or returns an empty text."""
+    """The ports of one node. `lacking` returns why the disk is too full for new work, or an empty string."""
 
     clock: Clock
     entropy: Entropy

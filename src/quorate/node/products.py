@@ -12,13 +12,11 @@ from quorate.products.services.node.host.service_host import service_host
 from quorate.products.shares.node.engine import party_host
 
 PROVIDER_PLUGINS: tuple[Callable[[Node], ProviderPlugin], ...] = (StateRetention,)
-"""For every provider."""
 
 WORKER_PLUGINS: tuple[Callable[[LocalWorkers, Node], ProviderPlugin | None], ...] = (
     party_host,
     service_host,
 )
-"""For a provider whose guests run on its own machine, not on Ray. Each may return None if the machine is unfit."""
+"""Plugins for a provider whose guests run locally, not on Ray. Each may return None if the machine is unsuitable."""
 
 CONTRACT_PLUGIN: Callable[[Node], ContractPlugin] = ContractHandler
-"""For every requester."""

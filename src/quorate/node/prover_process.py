@@ -1,6 +1,6 @@
-"""The process that makes one proof for a provider. It reads an order, writes the answer, and ends.
+"""The process that makes one proof for a provider. It reads a request, writes the response, and exits.
 
-It also ends when its input is closed, so it never outlives its node. The program of a stranger is only data here: the
+It also exits when its input is closed, so it never outlives its node. The untrusted program is only data here: the
 proof system interprets it inside WebAssembly.
 """
 
@@ -27,11 +27,11 @@ from quorate.verify.stark.network_system import load_network_system
 from quorate.verify.stark.system import ProofSystem, ProofTerms
 
 NICENESS = 10
-"""The node's signs of life come first."""
+"""The prover runs at a low priority, so that it does not delay the node's heartbeats."""
 
 
 class ProofOrder(msgspec.Struct, frozen=True):
-    """`work` has the files of a job, its member and the claim of the run. Without it, the order is the self-test."""
+    """A request for a proof. `work` has a job's files, its member and the run's claim, or is None for the self-test."""
 
     verifier: Digest
     memory_bytes: int
@@ -39,7 +39,7 @@ class ProofOrder(msgspec.Struct, frozen=True):
 
 
 def answer_to(order: ProofOrder) -> ProvedClaim | str:
-    """The claim, or why there is none. A self-test that has passed answers with an empty text."""
+    """Return the proved claim, or an error text. A successful self-test returns an empty string."""
     limits = ProverLimits(memory_bytes=order.memory_bytes)
     try:
         system = load_network_system(order.verifier)

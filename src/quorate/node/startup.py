@@ -1,5 +1,4 @@
-"""Starts a node on a real machine: first its certificate, then the node, then the authority's admission endpoint if it
-has one."""
+"""Starts a real node: first its certificate, then the node, then its admission endpoint if it is an authority."""
 
 from __future__ import annotations
 
@@ -28,12 +27,12 @@ from quorate.node.roles.authority.role import AuthorityRole
 from quorate.node.wiring import certificates_of, trust_files_of
 
 REST_S_MAX = 0.5
-"""A long debt is paid in parts, so that the node still answers its peers."""
+"""The longest pause for CPU throttling. Longer ones are split, so that the node still responds to its peers."""
 
 
 async def start(config: NodeConfig, node: Node) -> None:
-    """The admission endpoint renews without the mesh and the ledger, so a network comes back after all certificates
-    have expired."""
+    """Start `node` and its background tasks. Certificate renewal needs neither the mesh nor the ledger, so a network
+    can recover after all certificates have expired."""
     if (sequencer := Path(config.home, "sequencer")).is_dir() and not is_local(config.home):
         _require_not_replaced(sequencer)
         node.spawn(_stop_when_replaced(sequencer))
@@ -73,7 +72,7 @@ def _require_not_replaced(sequencer: Path) -> None:
 
 
 async def _stop_when_replaced(sequencer: Path) -> None:
-    """End a process of a replaced server, because it would cut off its successor, which has the same keys."""
+    """Stop this process once another machine replaces the server. Both have the same keys, so they would conflict."""
     while True:
         await asyncio.sleep(1)
         _require_not_replaced(sequencer)
@@ -89,9 +88,8 @@ def _export_spans(node: Node) -> None:
 
 
 async def keep_to(profile: DeviceProfile) -> None:
-    """Holds the process of a node to its device profile. Its guests have caps of their own
-    (`execute/limits/cpu_share.py`). Runs as long as the node. Only the soft limit is lowered, because each worker sets
-    its own."""
+    """Limit the node's process to its device profile for as long as it runs. Guests have their own caps
+    (`execute/limits/cpu_share.py`). Only the soft memory limit is lowered, because each worker sets its own."""
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
     if soft == resource.RLIM_INFINITY or soft > profile.memory_bytes:
         resource.setrlimit(resource.RLIMIT_DATA, (profile.memory_bytes, hard))
@@ -102,5 +100,5 @@ async def keep_to(profile: DeviceProfile) -> None:
 
 
 def _block(seconds: float) -> None:
-    """The whole loop stands still, as it would while a slow processor works."""
+    """Block the whole event loop, as a slow processor would."""
     time.sleep(seconds)

@@ -1,9 +1,9 @@
-"""Keeps, saves, ticks and restores the machines of a node.
+"""Holds, saves, ticks and restores the state machines of a node.
 
 A machine is a set of pure functions and a frozen state (see ARCHITECTURE.md). `MachineKind` names the functions of one
-kind. `Machines` has all states of this kind at one node. Live ones are in memory. Ended ones are read from the store
-when somebody asks for them again, so a node starts as fast after a million jobs as after one. After some days only
-their remains are left, and after a year nothing (`RetentionRule`).
+kind, and `Machines` holds all its states at one node. Live states are in memory. Ended states are read from the store
+on demand, so a node starts as fast after a million jobs as after one. After some days, only a small archive record (the
+*remains*) is left of an ended machine, and after a year nothing (`RetentionRule`).
 """
 
 from __future__ import annotations
@@ -29,12 +29,13 @@ Event = TypeVar("Event")
 Effect = TypeVar("Effect")
 
 ENDED_IN_MEMORY_MAX = 1_000
-"""How many ended machines of one kind stay in memory. It must exceed the number of those in unfinished saves, which the
-store does not have yet."""
+"""How many ended machines of one kind stay in memory. It must exceed the number whose saves can be unfinished at one
+time, because the store does not have those yet."""
 UNNAMED_DAYS_MIN = 2
-"""An upload that no machine names yet stays at least so long, also beside a role that keeps nothing."""
+"""The minimum retention of an upload that no machine refers to yet, even if a role's retention is shorter."""
 TICK_PAUSE_MS = 50
-"""The shortest time between two ticks of one machine, in case a tick does not change when the next one is due."""
+"""The shortest time between two ticks of one machine. It prevents a busy loop if a tick leaves the deadline
+unchanged."""
 
 
 class Needs(NamedTuple):
@@ -46,9 +47,9 @@ class Needs(NamedTuple):
 
 
 class RetentionRule(NamedTuple, Generic[State]):
-    """What stays of a machine. Its state and what it `needs` stay while it lives, and for `days` after its end. Its
-    `remains`, and what the `remains_need`, stay for a year after its end. Unless it `has_blobs`, its days do not
-    shorten those of an upload that no machine names yet."""
+    """How long a machine's data is kept. Its state and what it `needs` are kept until `days` after its end. Its archive
+    record (`remains`) and the data in `remains_need` are kept for a year after its end. Only with `has_blobs` does
+    `days` also shorten the retention of uploads that no machine refers to yet."""
 
     days: int
     needs: Callable[[State], Needs] = lambda state: Needs()
@@ -58,10 +59,10 @@ class RetentionRule(NamedTuple, Generic[State]):
 
 
 class MachineKind(NamedTuple, Generic[State, Event, Effect]):
-    """One kind of machine. `noun` names its rows in the store. `tick` makes the event for a deadline that has passed,
-    `restarted` is the event for a machine that continues after a restart. `listings` names rows by whose keys a
-    machine can be found; the keys are the same for all its states, and go with its remains. `abandoned` replaces
-    `restarted` if the state comes from a backup; a machine needs it if it must never contradict itself."""
+    """One kind of machine. `noun` names its rows in the store. `tick` makes the event for a deadline that has passed.
+    `restarted` is the event after a restart. `abandoned` replaces it if the state comes from a backup, and is needed if
+    the machine must never contradict itself. `listings` returns index rows by which a machine can be found; they must
+    be the same for all its states, and expire with its archive record."""
 
     noun: str
     form: type[State]
@@ -77,7 +78,7 @@ class MachineKind(NamedTuple, Generic[State, Event, Effect]):
 
 
 class Machines(Generic[State, Event, Effect]):
-    """All machines of one kind. `carry_out` does what a step asks for. `changed` is called with each new state."""
+    """All machines of one kind. `carry_out` executes the effects of a step. `changed` is called with each new state."""
 
     def __init__(
         self,
@@ -104,7 +105,7 @@ class Machines(Generic[State, Event, Effect]):
         node.sweeper.shrinks[self._ended_tag] = self._shrink
 
     def get(self, key: bytes) -> State | None:
-        """The state of a machine, also of one that has ended. None once only its archived record is left, in `old`."""
+        """Return the state of a live or ended machine, or None if it is unknown or only its record in `old` is left."""
         state = self.live.get(key) or self._ended.get(key)
         if state is None:
             row = self._rows.load(self._ended_tag, key)
@@ -112,31 +113,30 @@ class Machines(Generic[State, Event, Effect]):
         return state
 
     def knows(self, key: bytes) -> bool:
-        """Whether there is such a machine, or was one within the last year."""
+        """Return whether there is such a machine, or was one within the last year."""
         return self.get(key) is not None or self.old.has(key)
 
     def keys_beginning(self, text: str) -> list[bytes]:
-        """The keys of all known machines that begin with these hexadecimal digits."""
+        """Return the keys of all known machines that begin with these hexadecimal digits."""
         found = {key for key in (*self.live, *self._ended) if key.hex().startswith(text)}
         return sorted(found.union(self.saved_keys_beginning(text)))
 
     def saved_keys_beginning(self, text: str) -> list[bytes]:
-        """The same for machines that have been saved. It reads a few rows, however many machines there are."""
+        """Return the saved machines' keys with this prefix. It reads only a few rows, however many machines exist."""
         found, lowest = set[bytes](), bytes.fromhex(text + "0" * (len(text) % 2))
-        for kind in (self.machine.noun, self._ended_tag, self.old.kind):  # in the order in which a machine moves
+        for kind in (self.machine.noun, self._ended_tag, self.old.kind):  # in life-cycle order, to miss no machine
             following = keys_after(self._rows.store, kind, lowest)
             found.update(takewhile(lambda key: key.hex().startswith(text), following))
         return sorted((found | {lowest}) if self.knows(lowest) else found)
 
     def begin(self, key: bytes, state: State, effects: tuple[Effect, ...], turn: Turn) -> None:
-        """Adds a new machine in its first state."""
         for row in self.machine.listings(state):
             turn.save(*row, b"")
         self._became(key, state, turn, is_saved=True)
         self._carry_out(key, effects, turn)
 
     def step(self, key: bytes, event: Event, turn: Turn) -> None:
-        """Passes an event to a machine. Does nothing if there is no such machine."""
+        """Pass an event to a machine. Do nothing if there is no such machine."""
         before = self.get(key)
         if before is None:
             return
@@ -146,13 +146,13 @@ class Machines(Generic[State, Event, Effect]):
         self._carry_out(key, effects, turn)
 
     def adopt_ended(self, key: bytes, state: State, turn: Turn) -> None:
-        """Saves the last state of a machine that ended before a restore. Nobody is told, because nothing happens."""
+        """Save the final state of a machine that ended before a restore, without calling `changed`."""
         turn.save(self._ended_tag, key, pack(state))
         turn.ended[self.machine.noun, key] = partial(self._note_end, key, *self._needs(state))
         turn.put(self._ended, key, state)
 
     def forget(self, key: bytes, turn: Turn) -> None:
-        """Leaves nothing of a machine that began and ended in this turn, so that its key is free again."""
+        """Remove all traces of a machine that began and ended in this turn, so that its key is free again."""
         for row in ((self.machine.noun, key), (self._ended_tag, key), *self.machine.listings(self._ended[key])):
             turn.rows.pop(row, None)
         turn.ended.pop((self.machine.noun, key), None)
@@ -184,7 +184,7 @@ class Machines(Generic[State, Event, Effect]):
         return Millis(max(due, self._node.now() + TICK_PAUSE_MS)) if due is not None else None
 
     def restore(self, turn: Turn) -> None:
-        """Lets every saved machine that has not ended continue, or gives it up if it comes from a backup."""
+        """Resume every saved machine that has not ended, or abandon it if it comes from a backup."""
         event = self.machine.restarted
         if self._node.drain.is_recovering and self.machine.abandoned is not None:
             event = self.machine.abandoned
@@ -192,10 +192,10 @@ class Machines(Generic[State, Event, Effect]):
             self._became(key, unpack(row, self.machine.form), turn, is_saved=False)
             self._node.attempt(key, partial(self.step, key, event), turn)
 
-    # Ageing
+    # Retention
 
     def _needs(self, state: State) -> tuple[list[Thing], list[Thing]]:
-        """What a state needs, and what its remains need."""
+        """Return the stored items that a state needs, and those that its archive record needs."""
         retention_rule = self.machine.retention_rule
         return self._things(retention_rule.needs(state)), self._things(retention_rule.remains_need(state))
 
@@ -212,7 +212,7 @@ class Machines(Generic[State, Event, Effect]):
         expiry_index.use(for_days, days)
 
     def _shrink(self, keys: Sequence[bytes], ended_hour: int) -> None:
-        """Saves the remains of machines whose states go now."""
+        """Replace the expired states of these machines with their archive records."""
         states = {key: state for key in keys if (state := self.get(key)) is not None}
         remains = {key: self.machine.retention_rule.remains(state) for key, state in states.items()}
         self.old.add(remains, ended_hour, self._node.ports.clock.now_ms())

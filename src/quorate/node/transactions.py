@@ -1,4 +1,4 @@
-"""Posts the transactions of a node until the ledger answers, and hands on what the ledger says."""
+"""Sends a node's transactions until the ledger responds, and passes each response to the role that posted it."""
 
 from __future__ import annotations
 
@@ -30,13 +30,12 @@ log = logging.getLogger("quorate.node")
 RESEND_MS = 1_500
 QUEUED_MS, RESEND_MS_MAX = 30, 15_000
 SILENT_LEDGER_MS = 15_000
-"""How long a notice about the ledger's clock is reported if the ledger says nothing more. By then, the transport has
-given up a peer that stands still."""
+"""How long a notice about the ledger's clock is still reported if the ledger sends nothing more. By then, the transport
+has disconnected a stalled peer."""
 
 
 class Pending(NamedTuple):
-    """A transaction without an answer yet. To repeat it, the node signs the bytes of `body` again, so that it stays the
-    same transaction."""
+    """A transaction without a response yet. A resend signs the same `body` again, so that its id stays the same."""
 
     asker: Asker
     key: bytes
@@ -46,7 +45,7 @@ class Pending(NamedTuple):
 
 
 class Transactions:
-    """The transactions of one node. `again` is the alarm for repeating them."""
+    """The pending transactions of one node. `again` is the alarm for resending them."""
 
     def __init__(
         self,
@@ -66,40 +65,39 @@ class Transactions:
         self._again = again
         self._lack, self._lack_ms = "", Millis(0)
         self._notice_in_this_envelope = False
-        """Whether the envelope that is being read has a `not_now` with a cause."""
+        """Whether the envelope that is being read has a notice: a `not_now` response with a reason."""
         self._notice_in_last_envelope = False
-        """The same for the last envelope of the ledger."""
+        """Whether the ledger's previous envelope had a notice."""
 
     @property
     def lack(self) -> str:
-        """Why the ledger takes no new work, or an empty text."""
+        """The reason why the ledger accepts no new work, or an empty string."""
         return self._lack if self._now() < self._lack_ms + 2 * self._patience_ms() else ""
 
     @property
     def clock_trouble(self) -> str:
-        """What is wrong with the ledger's clock, or an empty text. Unlike `lack`, it outlasts a stall of the ledger or
-        of this node: silence does not show that the clock has been set."""
+        """What is wrong with the ledger's clock, or an empty string. Unlike `lack`, it persists through a stall of the
+        ledger or of this node, because silence does not show that the clock has been corrected."""
         is_last_word = self._notice_in_last_envelope and self._now() < self._lack_ms + SILENT_LEDGER_MS
         return self._lack if (self.lack or is_last_word) and is_about_clock(self._lack) else ""
 
     def note_envelope(self, sender: NodeId) -> None:
-        """Records whether the envelope that was just read had a notice. A ledger with a wrong clock repeats its notice
-        whenever it speaks, so an envelope without one shows that the clock has been set."""
+        """Record whether the envelope that was just read had a notice. A ledger with a wrong clock puts its notice into
+        every envelope, so an envelope without one shows that the clock has been corrected."""
         if self._lack and self._chain.speaks(sender):
             self._notice_in_last_envelope = self._notice_in_this_envelope
             self._notice_in_this_envelope = False
 
     def require_room(self) -> None:
-        """Raises DiskFull or ClockSkew while the ledger takes no new work."""
+        """Raise DiskFull or ClockSkew if the ledger accepts no new work."""
         if self.lack:
             raise build_unavailable_error(self._lack)
 
     def post(self, asker: Asker, key: bytes, post: Post, turn: Turn) -> None:
-        """Posts a transaction. It is signed with everything else of this turn, sent after the save, and repeated until
-        the ledger answers. No saved state quotes both statements of a contradiction, so their stamps are kept here.
-
-        Raises MalformedBytes if the transaction is too large. Then only the message fails that led to it: after the
-        turn nobody could tell whose fault it is, and the node would end."""
+        """Queue a transaction, to be signed with this turn, sent after the save, and resent until the ledger responds.
+        Raise MalformedBytes now if it is too large: that fails only the message that caused it, whereas an error after
+        the turn would stop the node. The stamps of an `Equivocation` are stored here, as no saved state quotes both.
+        """
         encode(post.transaction)
         if isinstance(post.transaction, Equivocation):
             self._evidence.keep((post.transaction.first, post.transaction.second))
@@ -108,13 +106,13 @@ class Transactions:
     async def messages(
         self, wishes: Iterable[PendingPost], signed: dict[int, Signed], outbox: Outbox
     ) -> list[Outgoing]:
-        """The messages with the transactions of a turn. This node's own signed statements are filled in."""
+        """Return the messages for a turn's transactions, with this node's own signed statements filled in."""
         ready: list[tuple[PendingPost, Value, Signed]] = []
         quoting: list[tuple[PendingPost, Value]] = []
         for wish in wishes:
             own = tuple(signed[id(value)] for value in wish.post.own)
             beside = tuple(signed[id(value)] for value in wish.post.beside)
-            # Keep these stamps, because the ledger may answer much later and they are needed then.
+            # Store these stamps, because they are needed when the ledger responds, which may be much later.
             self._evidence.keep((*own, *beside))
             for statement in beside:
                 wish.asker.on_statement_signed(wish.key, statement)
@@ -133,13 +131,13 @@ class Transactions:
         return [Outgoing(self._chain.address, transaction, signed=statement) for _, transaction, statement in ready]
 
     def needs(self) -> Iterable[Thing]:
-        """What the node needs to repeat its transactions."""
+        """Return the stored rows that are needed to resend the pending transactions."""
         return self._evidence.things(
             signed for waiting in self.pending.values() for signed in quoted(waiting.transaction)
         )
 
     def _patience_ms(self, more: int = 0) -> int:
-        """Several validators need seconds for a large batch, and each of them has to check a repetition."""
+        """Return the resend delay. With several validators it grows with the queue, because large batches are slow."""
         queued = len(self.pending) + more if len(self._validator_history.newest.seats) > 1 else 0
         return min(RESEND_MS + QUEUED_MS * queued, RESEND_MS_MAX)
 
@@ -149,7 +147,7 @@ class Transactions:
         return first.resend_ms if first else None
 
     def resend(self, key: bytes, turn: Turn) -> None:
-        """Repeats the transactions that have waited long enough for their answers."""
+        """Resend the transactions whose responses are overdue."""
         now = self._now()
         for digest, waiting in list(self.pending.items()):
             if waiting.resend_ms > now:
@@ -160,7 +158,7 @@ class Transactions:
         self._again.set(self._due())
 
     def answered(self, message: Message, turn: Turn) -> None:
-        """Handles an answer. Ignores it unless the ledger itself sent it."""
+        """Handle a response to a transaction. Ignore it unless the ledger sent it."""
         if not self._chain.speaks(message.sender):
             return
         answer = decode(message.body, Answer)
@@ -170,14 +168,14 @@ class Transactions:
             self._notice_in_this_envelope = bool(answer.detail)
             return
         if answer.account != self._envelope_codec.identity.node_id:
-            return  # a validator can sign the same bytes itself, and have their refusal sent here
+            return  # a validator could sign the same body itself, and have its refusal sent here
         waiting = turn.drop(self.pending, answer.transaction)
         if waiting is not None:
             waiting.asker.on_ledger_response(waiting.key, waiting.transaction, answer, turn)
         self._again.set(self._due())
 
     def proven(self, message: Message) -> Proven | None:
-        """The event in a message. None unless its proof is valid; anybody may send it."""
+        """Return the ledger event in a message from any sender, or None if its proof is invalid."""
         event = decode(message.body, Proven)
         try:
             self._envelope_codec.check_proven(event, self._validator_history)
@@ -188,12 +186,11 @@ class Transactions:
 
 
 def signed_first(wish: Post) -> tuple[Value, ...]:
-    """The values of `wish` that are signed together with everything else of the turn. A transaction that quotes one of
-    them is signed later."""
+    """Return the values to sign with the rest of the turn. A transaction that quotes such a value is signed later."""
     return wish.own or (*wish.beside, wish.transaction)
 
 
 def _with_own(transaction: Value, own: tuple[Signed, ...]) -> Value:
-    """The transaction, with this node's own signed statements added to its evidence."""
+    """Return the transaction with this node's own signed statements added to its evidence."""
     assert isinstance(transaction, (Settle, Cancel)), "no other transaction quotes statements of its own turn"
     return msgspec.structs.replace(transaction, evidence=(*transaction.evidence, *own))

@@ -1,4 +1,4 @@
-"""Makes a node from its configuration. Only files of this name may name concrete adapters."""
+"""Builds a node from its configuration. Only modules named `wiring.py` may import concrete adapters."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ if TYPE_CHECKING:
 
 
 def build(config: NodeConfig) -> Node:
-    """The node that `config` describes, not started yet."""
+    """Return the node that `config` describes, not started yet."""
     if not config.roles or len(ROLES.keys() & config.roles) < len(config.roles):
         limit, fix = f"some of {', '.join(ROLES)}, each once", f"correct {config.folder / 'config.json'}"
         raise InvalidField(
@@ -147,12 +147,13 @@ def build(config: NodeConfig) -> Node:
 
 
 def _makes_copies(config: NodeConfig) -> bool:
-    """A local network has one disk, so its copies of ledger and jobs serve only to measure their cost."""
+    """Return whether to copy the ledger and jobs to peers. A local network has one disk, so it does so only to
+    measure."""
     return not is_local(config.home) or os.environ.get("QUORATE_LOCAL_COPIES") == "1"
 
 
 def _choose_announced_address(config: NodeConfig) -> str:
-    """Behind one port, the ledger's process announces a wildcard. Peers then treat it as a hub, but never dial it."""
+    """Return the address to announce. With `one_port`, the ledger announces a wildcard, so that peers never dial it."""
     if not config.one_port:
         return ""
     return config.desk if "authority" in config.roles else f"0.0.0.0:{parse_endpoint(config.listen, 'listen').port}"
@@ -172,7 +173,7 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
         ),
         connect=config.connect,
         links=config.links,
-        members=frozenset({node}),  # the node names the others before it starts the transport
+        members=frozenset({node}),  # the node adds the others before it starts the transport
         has_hubs=genesis.hubs,
         hub=config.hub,
         announced=_choose_announced_address(config),
@@ -182,11 +183,11 @@ def _ports(config: NodeConfig, genesis: Genesis, identity: Identity) -> Ports:
     )
     copies = None
     if config.bucket:
-        # Each node has a folder of its own, so that nodes that share a bucket never remove each other's blobs.
+        # Each node has its own prefix, so that nodes that share a bucket never remove each other's blobs.
         bucket = Bucket(config.bucket, config.bucket_region, read_secret(folder / BUCKET_KEY), node.hex())
         copies = CopiedBlobs(folder / "blobs", store, bucket)
     blobs = copies or FileBlobs(folder / "blobs", rows=store)
-    # Data sets leave twice the reserve, so that they never make the node refuse other work.
+    # Data sets must leave twice the reserve free, so that they never make the node refuse other work.
     chunks = ChunkFolder(folder / "data", config.data_bytes_max, 2 * config.free_bytes_min)
     lacking = partial(lack_of_room, folder, config.free_bytes_min)
     transport = ZenohTransport(settings)
@@ -273,7 +274,7 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
 
 
 def _prover(config: NodeConfig, node: Node) -> ProverProcesses | None:
-    """A proof needs the memory and the speed of a whole machine. Its self-test fails with another verifier."""
+    """Return the provers, or None if this provider cannot make proofs, which need a whole machine's resources."""
     if node.genesis.verifier is None or config.device_profile or "full" not in tiers_of(config.device_class):
         return None
     prices = prices_of().proving(config.prove_micro).prove_micro
@@ -312,7 +313,7 @@ def _resources_on_ray(config: NodeConfig, node: Node, seal_key: SealKey, setting
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
-        # An actor has one CPU, whatever this machine has.
+        # A Ray actor has one CPU, whatever this machine has.
         return msgspec.structs.replace(offer, capabilities=offer.capabilities + engine.capabilities, cpu_cores=1)
 
     credentials = TrustStore(Path(config.home))
@@ -322,7 +323,7 @@ def _resources_on_ray(config: NodeConfig, node: Node, seal_key: SealKey, setting
 def _authority(config: NodeConfig, node: Node) -> AuthorityRole:
     home, desk = Path(config.home), parse_endpoint(config.desk, "desk")
     certifier = Authority(TlsKey.from_pem(read_secret(home / "authority.key")), _read_pem(home / "authority.pem"))
-    # A founder dials its own ledger first. Any other governor dials the one that admitted it, which may be gone.
+    # Give new members a founder's own ledger address. Other governors' `connect` addresses may be gone by now.
     beside = config.connect if node.node_id == node.genesis.joining.authority else ()
     if node.node_id in node.genesis.joining.governors:
         beside = config.connect[:1]
@@ -336,7 +337,7 @@ def _authority(config: NodeConfig, node: Node) -> AuthorityRole:
 
 
 def _validator(config: NodeConfig, node: Node) -> Role:
-    # Other processes do not pay for these imports.
+    # Imported here, so that other processes start faster.
     from quorate.adapters.consensus.cometbft.engine import CometEngine
     from quorate.adapters.consensus.cometbft.files import EngineFiles
     from quorate.adapters.consensus.cometbft.settings import EngineSettings
@@ -371,7 +372,7 @@ def _engine_address(config: NodeConfig) -> str:
 
 
 class BackupTools(NamedTuple):
-    """How a backup reaches the store of a node that another process runs, and the form of its file."""
+    """The adapters with which a backup opens the store of a running node, and reads and writes the archive."""
 
     open_store: Callable[[Path], Store]
     copy_store: Callable[[Path, Path], None]
@@ -386,7 +387,7 @@ def backup_tools() -> BackupTools:
 
 
 async def try_bucket(url: str, region: str, credentials: bytes) -> None:
-    """Writes, lists, reads and removes one blob, before a deployment relies on the bucket."""
+    """Write, list, read and remove one test blob, before a deployment relies on the bucket."""
     bucket = Bucket(url, region, credentials, "trial")
     name = Digest(os.urandom(DIGEST_BYTES))
     await bucket.put(name, name)
@@ -424,7 +425,7 @@ def _read_pem(path: Path) -> bytes:
 
 
 def _sequencer(config: NodeConfig, node: Node) -> Role:
-    """The store decides what this process is, because only it changes together with the block of the handover."""
+    """Build the sequencer, or after its handover a validator. The store decides, as it changes with that block."""
     if node.validator_history.has_validators:
         return _validator(config, node)
     sequencer = Sequencer(node, USUAL_PACE.keeping(config.keep_days), kernel_time)
@@ -438,7 +439,7 @@ def _sequencer(config: NodeConfig, node: Node) -> Role:
 
 
 def _take_consent(path: Path) -> bool:
-    """Remove the file of `ledger continue`, and return whether it is new. An interrupted command leaves an old one."""
+    """Remove the consent file of `ledger continue`, and return whether it was recent enough to count."""
     try:
         age_s = time.time() - path.stat().st_mtime
         path.unlink()
@@ -448,7 +449,7 @@ def _take_consent(path: Path) -> bool:
 
 
 def _load_seat_keys(started: NodeConfig, node: Node) -> SeatKeys:
-    """Returns the keys that `quorate ledger hand-over` has created. Raises unless CometBFT could start now."""
+    """Return the keys that `quorate ledger hand-over` has created. Raise an error unless CometBFT could start now."""
     from quorate.adapters.consensus.cometbft.files import EngineFiles
     from quorate.adapters.consensus.cometbft.process import find_engine
     from quorate.crypto.secp256k1 import EvmKey
@@ -471,4 +472,4 @@ ROLES: Mapping[str, Callable[[NodeConfig, Node], Role]] = {
     "sequencer": _sequencer,
     "validator": _validator,
 }
-"""The registry of roles: how each one is made."""
+"""The factory of each role, by name."""

@@ -1,4 +1,4 @@
-"""Authentication and rate limits of callers. The routes ask `identify`, and `Endpoint.call` asks the rest."""
+"""Authentication and rate limits of callers. The routes call `identify`, and `Endpoint.call` uses the other methods."""
 
 from __future__ import annotations
 
@@ -24,13 +24,14 @@ from quorate.node.node import Node
 
 BUCKETS_MAX = 10_000
 WITHOUT_TENANT = Quotas(streams=2_000)
-"""The rate and the streams of the owner's tokens, and the rate of strangers at one address."""
+"""The rate and stream limits of the owner's tokens, and the rate limit of anonymous callers at one address."""
 OF_A_TICKET = Quotas(jobs_open=16, upload_day_bytes=256 * MIB, streams=8)
 OF_ALL_TICKETS = Quotas()
-"""Each holder has quotas of its own, but one credit can make holders without end."""
+"""The quotas of all ticket holders together. Each also has its own, but one credit can create any number of holders."""
 
 OF_A_BATCH = frozenset({"network", "node_state", "missing_blobs", "submit", "draws", "wrap", "wait"})
-"""The endpoints with which the owner starts a node and runs jobs. They gain nothing if the node gives way."""
+"""The owner's endpoints for starting a node and running jobs. They gain nothing if the node's loop yields more
+often."""
 
 
 class Pass(NamedTuple):
@@ -42,7 +43,7 @@ class Pass(NamedTuple):
 
 
 class Authenticator:
-    """Belongs to one node. `Registry` fills `tenants` and `passes`. `refusals` counts errors by their names.
+    """Authenticates the callers of one node. `Registry` fills `tenants` and `passes`. `refusals` counts errors by name.
     `aliases` are further addresses under which callers reach the API."""
 
     def __init__(self, node: Node) -> None:
@@ -58,8 +59,8 @@ class Authenticator:
         self._waiting: dict[asyncio.Timeout, Caller] = {}
 
     def identify(self, authorization: str, address: str | None) -> Caller:
-        """Who has sent this header from this address. The address is None at the node's socket. Raises NotSignedIn,
-        in the same words whatever is wrong."""
+        """Return the caller that sent this Authorization header. `address` is None for the node's Unix socket. Raise
+        NotSignedIn with the same message for every kind of invalid token."""
         if not authorization:
             return OWNER if address is None else stranger(address)
         bearer = bearer_in(authorization)
@@ -77,7 +78,7 @@ class Authenticator:
         return known.expires_ms - self._clock.now_ms() if known else 0
 
     def end(self, is_meant: Callable[[Pass], bool]) -> None:
-        """Ends sessions and tokens, and their streams."""
+        """Revoke the sessions and tokens that match `is_meant`, and end their streams."""
         self.passes = {name: known for name, known in self.passes.items() if not is_meant(known)}
         for timeout, caller in self._waiting.items():
             if caller.credential not in self.passes and not timeout.expired():
@@ -89,10 +90,10 @@ class Authenticator:
     def quotas_in(self, space: bytes) -> Quotas:
         return tenant.quotas if (tenant := self.tenants.get(space)) else OF_A_TICKET
 
-    # Rate and log
+    # Rate limits and logging
 
     def charge(self, caller: Caller, endpoint: str, weight: int) -> None:
-        """Raises TooFast. A flood gets one line a second in the log."""
+        """Charge `weight` to the caller's rate limit, or raise TooFast. Refusals are logged at most once a second."""
         if caller is not OWNER or endpoint not in OF_A_BATCH:
             self._pacing.watched()
         if caller is OWNER:
@@ -112,7 +113,7 @@ class Authenticator:
             raise
 
     def turn_away(self, caller: Caller, endpoint: str, refusal: QuorateError) -> QuorateError:
-        """Notes a refusal that comes before the rate is checked. It takes a point too, so it cannot flood the log."""
+        """Log and return a refusal that precedes the rate check. It costs a point, so that it cannot flood the log."""
         with contextlib.suppress(TooFast):
             self.charge(caller, endpoint, 1)
             self.failed(caller, endpoint, "", refusal)
@@ -126,13 +127,14 @@ class Authenticator:
     # Streams
 
     async def watched(self, caller: Caller, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
-        """The same stream, which ends with the caller's session or token. Raises QuotaReached."""
+        """Wrap a stream so that it ends with the caller's session or token. Raise QuotaReached for too many streams."""
         stream = self._while_valid(caller, items)
-        await anext(stream)  # only a generator that has begun gives its place back when nobody ever reads it
+        await anext(stream)  # start it, so that it releases its quota even if it is never read
         return stream
 
     async def _while_valid(self, caller: Caller, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
-        quotas = {caller.party: OF_ALL_TICKETS, caller.space: self.quotas_of(caller)}  # only a holder has two
+        # the keys differ only for tickets
+        quotas = {caller.party: OF_ALL_TICKETS, caller.space: self.quotas_of(caller)}
         self.streams.update(quotas.keys())
         try:
             for name, most in quotas.items():

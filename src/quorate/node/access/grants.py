@@ -1,4 +1,4 @@
-"""Saves the grants of a node, and the keys for which they are wrapped. A change is on disk before it is answered."""
+"""Stores a node's grants and the recipients' public keys. Each change is on disk before the response is sent."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 
 GRANTS_MAX = 1_000
-"""For each tenant, with those that were removed and have not expired."""
+"""The limit for each tenant. It includes removed grants until they expire."""
 _GRANT, _GRANTEE, _ORDER = "grant", "grantee", "grant_order"
 
 
 class _SavedGrant(msgspec.Struct):
-    """A removed grant stays until it expires, so that nobody can bring it again. `outputs` has the blobs that the
-    granted result has named; it is not saved."""
+    """A stored grant. A removed grant is kept until it expires, so that it cannot be replayed. `outputs` has the blobs
+    of the granted result, and is not saved. `space` identifies the owner's tenant."""
 
     id: bytes
     grant: AccessGrant
@@ -53,16 +53,16 @@ class GrantBook:
             self._to[one.grant.to].append(one)
 
     def _holds(self, one: _SavedGrant) -> bool:
-        """A grant holds only while its owner could give it."""
+        """Return whether a grant is valid: not removed, not expired, and its owner may still grant access."""
         role = self._registry.gate.tenants[one.space].people.get(one.grant.owner) if one.space else "operator"
         may_grant = role is not None and Scope.GRANTS_WRITE in ROLES[role]
         return may_grant and not one.removed and one.grant.expires_ms > self._registry.now_ms()
 
     def _received(self, caller: Caller) -> list[_SavedGrant]:
-        """A grant is for one key, not for its tenant or their tokens."""
+        """Return the valid grants to the caller's key. They do not extend to its tenant or to tokens."""
         return [one for one in self._to.get(caller.account or b"", ()) if self._holds(one)]
 
-    # What a caller reaches
+    # Access checks
 
     def lets(self, caller: Caller, scope: Scope, kind: str, thing: bytes, function: str = "") -> bool:
         for one in self._received(caller):
@@ -79,13 +79,13 @@ class GrantBook:
                 one.outputs = frozenset(outputs)
 
     def sealed(self, caller: Caller, job: bytes) -> tuple[bytes, ...]:
-        """The socket does not show which key asks, so its owner gets the wraps of all recipients."""
+        """Return the wrapped keys of a job's result. The Unix socket identifies no key, so it gets all recipients'."""
         among = self._all.values() if caller.identities is None else self._received(caller)
         fitting = (one for one in among if (one.grant.kind, one.grant.object) == ("result", job))
         return tuple(one.grant.sealed for one in fitting if one.grant.sealed and self._holds(one))
 
     def data_spaces(self, caller: Caller, data: bytes) -> list[bytes]:
-        """The tenants whose copy of this data set the caller may use."""
+        """Return the tenants whose copy of this data set the caller may use."""
         return [one.space for one in self._received(caller) if (one.grant.kind, one.grant.object) == ("data", data)]
 
     def data_order(self, caller: Caller, beginning: str) -> GrantOrder:
@@ -140,7 +140,7 @@ class GrantBook:
         return _view(one)
 
     def end_all_of(self, account: bytes) -> None:
-        """Ends what the account has granted, and forgets the key for which others grant to it."""
+        """Remove all grants that the account has given, and forget its public key for receiving grants."""
         for one in self._all.values():
             if one.grant.owner == account:
                 self._end(one)
