@@ -46,8 +46,8 @@ def answer_to(order: ProofOrder) -> ProvedClaim | str:
         return _self_test(system, limits) if order.work is None else prove_claim(system, *order.work, limits)
     except UnsupportedMachine:
         return "proof_out_of_memory"
-    except QuorateError as fault:
-        return f"{type(fault).__name__} {fault.field}: {fault.message}"[:100]
+    except QuorateError as error:
+        return f"{type(error).__name__} {error.field}: {error.message}"[:100]
 
 
 def _self_test(system: ProofSystem, limits: ProverLimits) -> str:

@@ -39,10 +39,10 @@ async def start(config: NodeConfig, node: Node) -> None:
     address = config.desk_listen or config.desk
     authority = node.role(AuthorityRole)
 
-    async def call(desk: str, fingerprint: bytes | None, question: bytes) -> bytes:
-        if authority and desk == config.desk:
+    async def call(endpoint: str, fingerprint: bytes | None, question: bytes) -> bytes:
+        if authority and endpoint == config.desk:
             return await answer(authority, question)
-        return await call_authority(address if desk == config.desk else desk, fingerprint, question)
+        return await call_authority(address if endpoint == config.desk else endpoint, fingerprint, question)
 
     renewal = Renewal(node, certificates_of(config), TrustedAuthorities(node, trust_files_of(config), call))
     listener = None

@@ -102,7 +102,7 @@ class Machines(Generic[State, Event, Effect]):
                 node.expiry_index.usual_days, max(machine.retention_rule.days, UNNAMED_DAYS_MIN)
             )
         node.sweeper.needs.append(self._live_needs)
-        node.sweeper.shrinks[self._ended_tag] = self._shrink
+        node.sweeper.shrinks[self._ended_tag] = self._archive
 
     def get(self, key: bytes) -> State | None:
         """Return the state of a live or ended machine, or None if it is unknown or only its record in `old` is left."""
@@ -132,7 +132,7 @@ class Machines(Generic[State, Event, Effect]):
     def begin(self, key: bytes, state: State, effects: tuple[Effect, ...], turn: Turn) -> None:
         for row in self.machine.listings(state):
             turn.save(*row, b"")
-        self._became(key, state, turn, is_saved=True)
+        self._set_state(key, state, turn, is_saved=True)
         self._carry_out(key, effects, turn)
 
     def step(self, key: bytes, event: Event, turn: Turn) -> None:
@@ -142,7 +142,7 @@ class Machines(Generic[State, Event, Effect]):
             return
         state, effects = self.machine.step(before, event, self._node.now())
         if state is not before:
-            self._became(key, state, turn, is_saved=self.machine.must_save(before, state))
+            self._set_state(key, state, turn, is_saved=self.machine.must_save(before, state))
         self._carry_out(key, effects, turn)
 
     def adopt_ended(self, key: bytes, state: State, turn: Turn) -> None:
@@ -158,7 +158,7 @@ class Machines(Generic[State, Event, Effect]):
         turn.ended.pop((self.machine.noun, key), None)
         turn.drop(self._ended, key)
 
-    def _became(self, key: bytes, state: State, turn: Turn, *, is_saved: bool) -> None:
+    def _set_state(self, key: bytes, state: State, turn: Turn, *, is_saved: bool) -> None:
         is_over = self.machine.is_over(state)
         if is_over and turn.drop(self.live, key) is not None:
             turn.save(self.machine.noun, key, None)
@@ -177,11 +177,11 @@ class Machines(Generic[State, Event, Effect]):
     def tick(self, key: bytes, turn: Turn) -> None:
         self.step(key, self.machine.tick(), turn)
         if key in self.live:
-            turn.due[self.machine.noun, key] = partial(self._due_later, self.live[key])
+            turn.due[self.machine.noun, key] = partial(self._next_tick_ms, self.live[key])
 
-    def _due_later(self, state: State) -> Millis | None:
-        due = self.machine.deadline(state)
-        return Millis(max(due, self._node.now() + TICK_PAUSE_MS)) if due is not None else None
+    def _next_tick_ms(self, state: State) -> Millis | None:
+        deadline = self.machine.deadline(state)
+        return Millis(max(deadline, self._node.now() + TICK_PAUSE_MS)) if deadline is not None else None
 
     def restore(self, turn: Turn) -> None:
         """Resume every saved machine that has not ended, or abandon it if it comes from a backup."""
@@ -189,7 +189,7 @@ class Machines(Generic[State, Event, Effect]):
         if self._node.drain.is_recovering and self.machine.abandoned is not None:
             event = self.machine.abandoned
         for key, row in self._node.ports.store.scan(self.machine.noun):
-            self._became(key, unpack(row, self.machine.form), turn, is_saved=False)
+            self._set_state(key, unpack(row, self.machine.form), turn, is_saved=False)
             self._node.attempt(key, partial(self.step, key, event), turn)
 
     # Retention
@@ -211,7 +211,7 @@ class Machines(Generic[State, Event, Effect]):
         expiry_index.use(for_a_year, YEAR_DAYS)
         expiry_index.use(for_days, days)
 
-    def _shrink(self, keys: Sequence[bytes], ended_hour: int) -> None:
+    def _archive(self, keys: Sequence[bytes], ended_hour: int) -> None:
         """Replace the expired states of these machines with their archive records."""
         states = {key: state for key in keys if (state := self.get(key)) is not None}
         remains = {key: self.machine.retention_rule.remains(state) for key, state in states.items()}

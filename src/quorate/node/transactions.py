@@ -72,14 +72,14 @@ class Transactions:
     @property
     def lack(self) -> str:
         """The reason why the ledger accepts no new work, or an empty string."""
-        return self._lack if self._now() < self._lack_ms + 2 * self._patience_ms() else ""
+        return self._lack if self._now() < self._lack_ms + 2 * self._resend_delay_ms() else ""
 
     @property
     def clock_trouble(self) -> str:
         """What is wrong with the ledger's clock, or an empty string. Unlike `lack`, it persists through a stall of the
         ledger or of this node, because silence does not show that the clock has been corrected."""
-        is_last_word = self._notice_in_last_envelope and self._now() < self._lack_ms + SILENT_LEDGER_MS
-        return self._lack if (self.lack or is_last_word) and is_about_clock(self._lack) else ""
+        is_latest = self._notice_in_last_envelope and self._now() < self._lack_ms + SILENT_LEDGER_MS
+        return self._lack if (self.lack or is_latest) and is_about_clock(self._lack) else ""
 
     def note_envelope(self, sender: NodeId) -> None:
         """Record whether the envelope that was just read had a notice. A ledger with a wrong clock puts its notice into
@@ -109,25 +109,25 @@ class Transactions:
         """Return the messages for a turn's transactions, with this node's own signed statements filled in."""
         ready: list[tuple[PendingPost, Value, Signed]] = []
         quoting: list[tuple[PendingPost, Value]] = []
-        for wish in wishes:
-            own = tuple(signed[id(value)] for value in wish.post.own)
-            beside = tuple(signed[id(value)] for value in wish.post.beside)
+        for item in wishes:
+            own = tuple(signed[id(value)] for value in item.post.own)
+            beside = tuple(signed[id(value)] for value in item.post.beside)
             # Store these stamps, because they are needed when the ledger responds, which may be much later.
             self._evidence.keep((*own, *beside))
             for statement in beside:
-                wish.asker.on_statement_signed(wish.key, statement)
+                item.asker.on_statement_signed(item.key, statement)
             if own:
-                quoting.append((wish, _with_own(wish.post.transaction, own)))
+                quoting.append((item, _with_own(item.post.transaction, own)))
             else:
-                ready.append((wish, wish.post.transaction, signed[id(wish.post.transaction)]))
+                ready.append((item, item.post.transaction, signed[id(item.post.transaction)]))
         # Transactions that quote statements of this turn need a second signature, which covers all of them.
         later = await outbox.sign(transaction for _, transaction in quoting)
-        ready += [(*wish, statement) for wish, statement in zip(quoting, later, strict=True)]
-        due = Millis(self._now() + self._patience_ms(len(ready)))
-        for wish, transaction, statement in ready:
+        ready += [(*item, statement) for item, statement in zip(quoting, later, strict=True)]
+        resend_ms = Millis(self._now() + self._resend_delay_ms(len(ready)))
+        for item, transaction, statement in ready:
             key = body_digest(statement.noun, statement.body)
-            self.pending[key] = Pending(wish.asker, wish.key, transaction, statement.body, due)
-        self._again.set(self._due())
+            self.pending[key] = Pending(item.asker, item.key, transaction, statement.body, resend_ms)
+        self._again.set(self._next_resend_ms())
         return [Outgoing(self._chain.address, transaction, signed=statement) for _, transaction, statement in ready]
 
     def needs(self) -> Iterable[Thing]:
@@ -136,12 +136,12 @@ class Transactions:
             signed for waiting in self.pending.values() for signed in quoted(waiting.transaction)
         )
 
-    def _patience_ms(self, more: int = 0) -> int:
+    def _resend_delay_ms(self, more: int = 0) -> int:
         """Return the resend delay. With several validators it grows with the queue, because large batches are slow."""
         queued = len(self.pending) + more if len(self._validator_history.newest.seats) > 1 else 0
         return min(RESEND_MS + QUEUED_MS * queued, RESEND_MS_MAX)
 
-    def _due(self) -> Millis | None:
+    def _next_resend_ms(self) -> Millis | None:
         # All transactions wait about equally long, so the first one in the dict is the oldest.
         first = next(iter(self.pending.values()), None)
         return first.resend_ms if first else None
@@ -153,9 +153,9 @@ class Transactions:
             if waiting.resend_ms > now:
                 break
             del self.pending[digest]
-            self.pending[digest] = waiting._replace(resend_ms=Millis(now + self._patience_ms()))
+            self.pending[digest] = waiting._replace(resend_ms=Millis(now + self._resend_delay_ms()))
             turn.now.append(Outgoing(self._chain.address, waiting.transaction, waiting.body))
-        self._again.set(self._due())
+        self._again.set(self._next_resend_ms())
 
     def answered(self, message: Message, turn: Turn) -> None:
         """Handle a response to a transaction. Ignore it unless the ledger sent it."""
@@ -172,22 +172,22 @@ class Transactions:
         waiting = turn.drop(self.pending, answer.transaction)
         if waiting is not None:
             waiting.asker.on_ledger_response(waiting.key, waiting.transaction, answer, turn)
-        self._again.set(self._due())
+        self._again.set(self._next_resend_ms())
 
     def proven(self, message: Message) -> Proven | None:
         """Return the ledger event in a message from any sender, or None if its proof is invalid."""
         event = decode(message.body, Proven)
         try:
             self._envelope_codec.check_proven(event, self._validator_history)
-        except QuorateError as fault:
-            log.warning("ignored a ledger event without a valid proof: %s", fault)
+        except QuorateError as error:
+            log.warning("ignored a ledger event without a valid proof: %s", error)
             return None
         return event
 
 
-def signed_first(wish: Post) -> tuple[Value, ...]:
+def signed_first(post: Post) -> tuple[Value, ...]:
     """Return the values to sign with the rest of the turn. A transaction that quotes such a value is signed later."""
-    return wish.own or (*wish.beside, wish.transaction)
+    return post.own or (*post.beside, post.transaction)
 
 
 def _with_own(transaction: Value, own: tuple[Signed, ...]) -> Value:

@@ -250,9 +250,11 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
         if governor is not None:
             governor.begin()
         IDLE_GROUP.begin()
-        shown = (*offer.capabilities, *containers.capabilities, *(() if lack else (RUNS_MODELS,)))
+        capabilities = (*offer.capabilities, *containers.capabilities, *(() if lack else (RUNS_MODELS,)))
         return msgspec.structs.replace(
-            offer, capabilities=shown, tiers=tier_prices((*shown, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille)
+            offer,
+            capabilities=capabilities,
+            tiers=tier_prices((*capabilities, RUNS_PLANS, SIM_ENCLAVE), config.tier_per_mille),
         )
 
     local = LocalWorkers(config, seal_key, settings, runtimes, artefacts, native, engine.residents, cores)
@@ -321,19 +323,19 @@ def _resources_on_ray(config: NodeConfig, node: Node, seal_key: SealKey, setting
 
 
 def _authority(config: NodeConfig, node: Node) -> AuthorityRole:
-    home, desk = Path(config.home), parse_endpoint(config.desk, "desk")
+    home, endpoint = Path(config.home), parse_endpoint(config.desk, "desk")
     certifier = Authority(TlsKey.from_pem(read_secret(home / "authority.key")), _read_pem(home / "authority.pem"))
     # Give new members a founder's own ledger address. Other governors' `connect` addresses may be gone by now.
-    beside = config.connect if node.node_id == node.genesis.joining.authority else ()
+    ledger_addresses = config.connect if node.node_id == node.genesis.joining.authority else ()
     if node.node_id in node.genesis.joining.governors:
-        beside = config.connect[:1]
-    known = (parse_endpoint(text, "connect") for text in (*beside, config.listen) if text)
+        ledger_addresses = config.connect[:1]
+    known = (parse_endpoint(text, "connect") for text in (*ledger_addresses, config.listen) if text)
     connect = tuple(
-        str(one._replace(host=desk.host) if one.is_wildcard or config.desk_listen else one) for one in known
+        str(one._replace(host=endpoint.host) if one.is_wildcard or config.desk_listen else one) for one in known
     )
     if config.one_port:
-        connect = (str(desk),)
-    return AuthorityRole(node, Office(certifier, str(desk), connect, partial(check_room, hubs=node.genesis.hubs)))
+        connect = (str(endpoint),)
+    return AuthorityRole(node, Office(certifier, str(endpoint), connect, partial(check_room, hubs=node.genesis.hubs)))
 
 
 def _validator(config: NodeConfig, node: Node) -> Role:
@@ -418,9 +420,9 @@ def trust_files_of(config: NodeConfig) -> TrustFiles:
 def _read_pem(path: Path) -> bytes:
     try:
         return path.read_bytes()
-    except OSError as fault:
+    except OSError as error:
         raise UnreadableFile(
-            f"{path} cannot be read: {fault.strerror}", field="certificate", fix="restore the file from a backup"
+            f"{path} cannot be read: {error.strerror}", field="certificate", fix="restore the file from a backup"
         ) from None
 
 

@@ -67,11 +67,11 @@ class Authenticator:
         known = self.passes.get(bearer.id) if bearer else None
         if bearer and known and compare_digest(known.check, bearer.check) and known.expires_ms > self._clock.now_ms():
             return known.caller
-        raise self.turn_away(stranger(address or "socket"), "", _ended())
+        raise self.turn_away(stranger(address or "socket"), "", _invalid_token_error())
 
     def require_valid(self, caller: Caller) -> None:
         if caller.credential and self._left_ms(caller) <= 0:
-            raise _ended()
+            raise _invalid_token_error()
 
     def _left_ms(self, caller: Caller) -> int:
         known = self.passes.get(caller.credential)
@@ -119,10 +119,10 @@ class Authenticator:
             self.failed(caller, endpoint, "", refusal)
         return refusal
 
-    def failed(self, caller: Caller, endpoint: str, about: str, fault: BaseException) -> None:
-        if isinstance(fault, QuorateError):
-            self.refusals[type(fault).__name__] += 1
-        self.log.write(caller, endpoint, about, type(fault).__name__)
+    def failed(self, caller: Caller, endpoint: str, about: str, error: BaseException) -> None:
+        if isinstance(error, QuorateError):
+            self.refusals[type(error).__name__] += 1
+        self.log.write(caller, endpoint, about, type(error).__name__)
 
     # Streams
 
@@ -137,9 +137,9 @@ class Authenticator:
         quotas = {caller.party: OF_ALL_TICKETS, caller.space: self.quotas_of(caller)}
         self.streams.update(quotas.keys())
         try:
-            for name, most in quotas.items():
+            for name, quota in quotas.items():
                 used = QuotaUse(streams=self.streams[name] - 1)
-                require_within(most, used, QuotaUse(streams=1), self._clock.now_ms())
+                require_within(quota, used, QuotaUse(streams=1), self._clock.now_ms())
             item = None
             while True:
                 yield item
@@ -160,6 +160,6 @@ class Authenticator:
                 del self._waiting[timeout]
 
 
-def _ended() -> NotSignedIn:
-    said, limit = "the token or session is unknown, expired or revoked", "a token or session of this node"
-    return NotSignedIn(said, field="Authorization", limit=limit, fix=SIGN_IN)
+def _invalid_token_error() -> NotSignedIn:
+    message, limit = "the token or session is unknown, expired or revoked", "a token or session of this node"
+    return NotSignedIn(message, field="Authorization", limit=limit, fix=SIGN_IN)

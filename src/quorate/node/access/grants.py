@@ -52,7 +52,7 @@ class GrantBook:
         for one in self._all.values():
             self._to[one.grant.to].append(one)
 
-    def _holds(self, one: _SavedGrant) -> bool:
+    def _is_valid(self, one: _SavedGrant) -> bool:
         """Return whether a grant is valid: not removed, not expired, and its owner may still grant access."""
         role = self._registry.gate.tenants[one.space].people.get(one.grant.owner) if one.space else "operator"
         may_grant = role is not None and Scope.GRANTS_WRITE in ROLES[role]
@@ -60,7 +60,7 @@ class GrantBook:
 
     def _received(self, caller: Caller) -> list[_SavedGrant]:
         """Return the valid grants to the caller's key. They do not extend to its tenant or to tokens."""
-        return [one for one in self._to.get(caller.account or b"", ()) if self._holds(one)]
+        return [one for one in self._to.get(caller.account or b"", ()) if self._is_valid(one)]
 
     # Access checks
 
@@ -82,32 +82,34 @@ class GrantBook:
         """Return the wrapped keys of a job's result. The Unix socket identifies no key, so it gets all recipients'."""
         among = self._all.values() if caller.identities is None else self._received(caller)
         fitting = (one for one in among if (one.grant.kind, one.grant.object) == ("result", job))
-        return tuple(one.grant.sealed for one in fitting if one.grant.sealed and self._holds(one))
+        return tuple(one.grant.sealed for one in fitting if one.grant.sealed and self._is_valid(one))
 
     def data_spaces(self, caller: Caller, data: bytes) -> list[bytes]:
         """Return the tenants whose copy of this data set the caller may use."""
         return [one.space for one in self._received(caller) if (one.grant.kind, one.grant.object) == ("data", data)]
 
     def data_order(self, caller: Caller, beginning: str) -> GrantOrder:
-        among = filter(self._holds, self._all.values()) if caller.identities is None else self._received(caller)
-        one = _named((one for one in among if one.grant.kind == "data"), beginning, "a data set that you were granted")
+        among = filter(self._is_valid, self._all.values()) if caller.identities is None else self._received(caller)
+        one = _find_by_prefix(
+            (one for one in among if one.grant.kind == "data"), beginning, "a data set that you were granted"
+        )
         return unpack(self._rows.load(_ORDER, one.id) or b"", GrantOrder)
 
     # Grants
 
     def standing(self, grant: bytes) -> AccessGrant | None:
         one = self._all.get(grant)
-        return one.grant if one and self._holds(one) else None
+        return one.grant if one and self._is_valid(one) else None
 
     def views(self, caller: Caller) -> list[GrantView]:
         seen = (one for one in self._all.values() if caller.sees(one.grant.owner) or caller.account == one.grant.to)
-        return sorted(map(_view, filter(self._holds, seen)), key=lambda view: (view.expires_ms, view.id))
+        return sorted(map(_view, filter(self._is_valid, seen)), key=lambda view: (view.expires_ms, view.id))
 
     async def add(self, caller: Caller, order: GrantOrder) -> GrantView:
         now_ms, key = self._registry.now_ms(), value_digest(order.grant)
         check_order(order, self._node.network, self._node.node_id, now_ms, self.account_of(order.bundle))
         one = self._all.get(key) or _SavedGrant(key, order.grant, caller.space)
-        if not self._holds(one):
+        if not self._is_valid(one):
             raise InvalidField(
                 "this grant was removed, or its owner is not allowed to grant access",
                 field="grant",
@@ -135,7 +137,7 @@ class GrantBook:
 
     async def remove(self, caller: Caller, beginning: str) -> GrantView:
         given = (one for one in self._all.values() if caller.sees(one.grant.owner))
-        self._end(one := _named(given, beginning, "a grant that your tenant gave"))
+        self._end(one := _find_by_prefix(given, beginning, "a grant that your tenant gave"))
         await self._registry.saved()
         return _view(one)
 
@@ -173,7 +175,7 @@ class GrantBook:
         return unpack(row, Grantee)
 
 
-def _named(among: Iterable[_SavedGrant], beginning: str, what: str) -> _SavedGrant:
+def _find_by_prefix(among: Iterable[_SavedGrant], beginning: str, what: str) -> _SavedGrant:
     found = [one for one in among if one.id.hex().startswith(beginning)]
     if len(found) != 1 or len(beginning) < ID_DIGITS_MIN:
         limit = f"at least {ID_DIGITS_MIN} digits of {what}"
