@@ -1,4 +1,4 @@
-"""The context of a check: the records of a case, and what the check has established so far."""
+"""The records of a case under verification, and the findings so far. The *office* is the agent's owner."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ LinkStanding = Literal["shown", "stated by the office", "broken"]
 
 
 class CaseRecords(NamedTuple):
-    """`entries` are by their index in the log, and the caller has proven that they stand there. They are entry 0, the
-    entries of all published and withdrawn texts, those of the case, and those of a case that has started it. Others do
-    no harm. `file` gives a file beside the log, or None; it need not be honest. `trust` has the reader's own DID
-    documents and status lists. `told` has documents from the office, which count only where the reader has none."""
+    """The input of a check. `entries` maps log indexes, which the caller has proven, to at least these entries: entry
+    0, all published and withdrawn texts, and those of the case and of any case that started it. `file` returns a stored
+    file or None, and is untrusted. `trust` has the reader's own DID documents and status lists. `told` has the office's
+    DID documents, which are used only where the reader has none."""
 
     entries: Mapping[int, bytes]
     file: Callable[[str], bytes | None]
@@ -38,7 +38,7 @@ class CaseRecords(NamedTuple):
 
 
 class CaseLink(msgspec.Struct, frozen=True):
-    """One claim of the case. It is `shown` if the reader has checked it without the word of the office."""
+    """One claim about the case. It is `shown` if the reader has verified it without trusting the office."""
 
     name: str
     standing: LinkStanding
@@ -46,7 +46,7 @@ class CaseLink(msgspec.Struct, frozen=True):
 
 
 class VerifiedStep(NamedTuple):
-    """A verified step. `content` is None while its output is not disclosed. `value` is what conditions see."""
+    """A verified step. `content` is None if its output is undisclosed. `value` is the output as conditions read it."""
 
     job: str
     file: FileName
@@ -55,8 +55,8 @@ class VerifiedStep(NamedTuple):
 
 
 class Story:
-    """`link` is the name of the link that is being checked. `files` says what each file that was read is, and
-    `resolved` has the DIDs that were looked up."""
+    """The state of a check. `link` is the link in progress, `files` describes each file that was read, and `resolved`
+    has the DIDs that were looked up."""
 
     clause: Clause
     signers: tuple[str, ...]
@@ -73,7 +73,7 @@ class Story:
         self.results: dict[str, VerifiedStep] = {}
 
     def earlier(self) -> Story:
-        """For the case that has started this one. What it reads counts as read here."""
+        """Return a `Story` for the case that started this one. It shares this one's files, DIDs and receipts."""
         other = Story(self.records, self.entries)
         other.opened = self.opened
         other.files = self.files
@@ -102,7 +102,7 @@ class Story:
         return {name: result.value for name, result in self.results.items() if result.content is not None}
 
     def hidden(self, steps: Iterable[str]) -> str:
-        """Names those of the steps whose outputs are not disclosed."""
+        """Return the names of those `steps` whose outputs are not disclosed, separated by commas."""
         return ", ".join(name for name in steps if self.results[name].content is None)
 
     def hidden_from(self, expression: Expression) -> str:
@@ -118,11 +118,11 @@ class Story:
         return resolve
 
     def told_of(self, dids: Iterable[str]) -> str:
-        """What to add to the sentence of a link that rests on the keys of these DIDs."""
+        """Return a remark for a link's sentence if the keys of any of these DIDs come only from the office."""
         told = sorted({did for did in dids if did.startswith(WEB) and did not in self.records.trust.documents})
         return f"; the keys of {', '.join(told)} come from the office" if told else ""
 
 
 def printable(text: str) -> str:
-    """Entries come from the office. Their words must not steer a terminal or fill it."""
+    """Truncate untrusted text and replace its control characters, so that it cannot flood or control a terminal."""
     return "".join(character if character.isprintable() else "?" for character in text[:600])

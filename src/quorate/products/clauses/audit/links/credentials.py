@@ -1,4 +1,4 @@
-"""The credentials that a decision has relied on, as of its time."""
+"""Verifies the credentials that a policy decision relied on, as of the time of that decision."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ UNCHECKED = "this program cannot check credentials: pip install quorate[credenti
 
 
 class HeldCredentials(NamedTuple):
-    """`is_checked` is false if the library for credentials is not installed."""
+    """The verified credentials of a decision. `is_checked` is false if the credentials library is not installed."""
 
     credentials: tuple[ProvedClaims, ...] = ()
     is_checked: bool = True
     dossiers: tuple[EvidenceBundle, ...] = ()
 
     def of(self, provider: object) -> dict[str, Fields]:
-        """What each issuer says about one provider."""
+        """Return each issuer's claims about one provider."""
         return dict(claims_of((one for one in self.credentials if one.subject == provider), "node"))
 
     def ended_by(self, story: Story, at_ms: int) -> Iterator[str]:
-        """The ids of those that hold no longer at this time."""
+        """Yield the ids of the credentials that are no longer valid at this time."""
         for held, bundle in zip(self.credentials, self.dossiers, strict=True):
             trust = _trust(story, bundle, at_ms)
             if not holding([bundle.presentation], held.subject, trust, [held.issuer], at_ms):
@@ -40,7 +40,7 @@ class HeldCredentials(NamedTuple):
 
 
 def check_credentials(story: Story, step: Step, entry: StepJudged, book: Rulebook) -> HeldCredentials:
-    """Each must hold, and come from an issuer that a policy or the clause names."""
+    """Verify that each credential was valid, and came from an issuer that a policy or the clause lists."""
     story.link = f"{step.name}: credentials"
     dossiers = [
         read_evidence_bundle(story.file(name, "a credential with its status list")) for name in entry.credentials
@@ -63,7 +63,7 @@ def check_credentials(story: Story, step: Step, entry: StepJudged, book: Ruleboo
 
 
 def _trust(story: Story, bundle: EvidenceBundle, at_ms: int) -> TrustFiles:
-    """The reader's own lists count too, since the office may show one from before a revocation."""
+    """Add the reader's own trust files to the bundle's, since the agent's owner may supply an outdated status list."""
     own = story.records.trust
     documents = documents_of([bundle.document.encode()] if bundle.document else [])
     lists = [one for one in own.lists if one.fields.issued_ms <= at_ms]

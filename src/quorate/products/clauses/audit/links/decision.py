@@ -1,4 +1,4 @@
-"""The decision before a step: which policies stood, and what they answer when they are asked again."""
+"""Verifies the policy decision before a step, by evaluating the policies that were then in force again."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from quorate.texts.strict_parsers import read_json, time_text, typed
 
 QUESTION_BYTES_MAX = 8 << 20
 JUDGING_MS = 10_000
-"""An entry has the time at which the decision was recorded. An order may have ended while it was made."""
+"""The time that a decision may have taken. An emergency order may have expired before the decision was recorded."""
 _FAULT = re.compile(r"(?<=, which fails:).*?(?=; [0-9]{1,9} of [0-9]{1,9} providers left out by |\Z)", re.DOTALL)
-"""Finds the place {fault} of the frozen sentence `policy_fails`."""
+"""Matches the error text, the placeholder {fault}, in a line made from the frozen template `policy_fails`."""
 
 
 class Permit(NamedTuple):
-    """A decision that was made again, with what it rests on."""
+    """A decision that was reproduced, with the policies, job count, time and credentials that it relied on."""
 
     book: Rulebook
     open: int
@@ -37,7 +37,7 @@ class Permit(NamedTuple):
 
 
 class Rulebooks:
-    """Follows the policies and orders through the log, and checks the signatures of each."""
+    """Tracks the policies and orders through the log, and verifies the signatures of each."""
 
     def __init__(self, story: Story) -> None:
         self._story = story
@@ -49,7 +49,7 @@ class Rulebooks:
         ]
 
     def between(self, first: int, last: int) -> Iterator[Rulebook]:
-        """Each rulebook that has stood between two entries, since a text may arrive while a step is being judged."""
+        """Yield each rulebook that was in force between two entries, since a text may arrive during a decision."""
         while self._ahead and self._ahead[0][0] < last:
             index, entry = self._ahead.pop(0)
             if index > first:
@@ -59,7 +59,7 @@ class Rulebooks:
 
     def _changed(self, entry: TextPublished | TextWithdrawn) -> Rulebook:
         if isinstance(entry, TextWithdrawn):
-            # Without an order in the book, an older version of it could come back.
+            # If an order could be withdrawn, an older version of it could be published again.
             require(
                 entry.digest not in self._book.texts,
                 "the agent's owner withdrew a policy or an emergency order, which is not allowed",
@@ -71,8 +71,8 @@ class Rulebooks:
 
 
 def check_decision(story: Story, step: Step, entry: StepJudged, books: Collection[Rulebook]) -> Permit | None:
-    """None if the step may not start."""
-    if step.kind == "pay":  # it is no job of the office: each witness asks its own policy
+    """Reproduce a logged decision. Return its permit, or None if the step may not start."""
+    if step.kind == "pay":  # a payment is decided by each witness's own policy
         require(
             entry.allowed,
             "the log shows a payment as denied, but policies of the agent's owner do not apply to payments",
@@ -98,7 +98,7 @@ def check_decision(story: Story, step: Step, entry: StepJudged, books: Collectio
 
 
 def _without_faults(lines: Iterable[str]) -> list[str]:
-    """That a rule failed is compared, but not why: those are the words of the CEL library of that day."""
+    """Remove the error texts of failed rules, which depend on the version of the CEL library."""
     return [_FAULT.sub("", line) for line in lines]
 
 
@@ -111,7 +111,7 @@ def _standing(entry: StepJudged, books: Collection[Rulebook]) -> tuple[Rulebook,
 
 
 def check_permit(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
-    """The office has written the question. So the policy is asked again about the receipt's job and members."""
+    """Evaluate the policy on the receipt's job and members, since the logged facts come from the agent's owner."""
     core, book = parsed.job.core, permit.book
     facts = job_facts(core)
     again = judged(book, JobQuestion(facts, permit.open, ()), permit.at_ms).start
@@ -127,7 +127,7 @@ def check_permit(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
     for member, offer, decision in zip(
         parsed.asked, offers, decide_each(book.enforced, "offer", facts, offers), strict=True
     ):
-        # A provider may have shown its credential only after the decision. The log then lacks it.
+        # A provider may have presented its credential only after the decision, so the log would lack it.
         may_have = bool(parsed.offers[member].credentials) and not offer["claims"] and _may_yield(book, decision)
         require(decision.allowed or may_have, f"the member {short(member)} is {decision.line}")
         unproven += not decision.allowed
@@ -136,14 +136,14 @@ def check_permit(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
 
 
 def _may_yield(book: Rulebook, refusal: Decision) -> bool:
-    """Whether a credential could have turned this no into a yes."""
+    """Return whether a credential could have changed this refusal."""
     (policy,) = (one for one in book.enforced if one.id == refusal.policy)
     rules = [one for one in policy.rules if one.name == refusal.rule] or [one for one in policy.rules if one.allows]
     return any(one.reads & {("offer", "proven"), ("offer", "")} for one in rules)
 
 
 def check_date(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
-    """The office dates its decision, and the ledger the job. What has ended between the two rests on the office."""
+    """Mark the link as unproven if an order or credential expired between the decision and the ledger's job date."""
     opened_ms = parsed.opened.time_ms
     ended = [f"the order {one.id}" for one in permit.book.orders if permit.at_ms < one.until_ms <= opened_ms]
     ended += [f"the credential {name}" for name in permit.vouched.ended_by(story, opened_ms)]
