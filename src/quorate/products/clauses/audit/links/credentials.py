@@ -56,9 +56,9 @@ def check_credentials(story: Story, step: Step, entry: StepJudged, book: Ruleboo
     if entry.allowed:
         require_demands(story.clause, step, found)
     if found:
-        told = story.told_of(one.issuer for one in found)
+        key_remark = story.told_of(one.issuer for one in found)
         kinds = ", ".join(sorted({one.kind for one in found}))
-        story.found(f"{len(found)} valid at the time of the decision ({kinds}){told}", is_shown=not told)
+        story.found(f"{len(found)} valid at the time of the decision ({kinds}){key_remark}", is_shown=not key_remark)
     return HeldCredentials(found, dossiers=tuple(dossiers))
 
 

@@ -22,7 +22,7 @@ from quorate.texts.strict_parsers import read_json, time_text, typed
 QUESTION_BYTES_MAX = 8 << 20
 JUDGING_MS = 10_000
 """The time that a decision may have taken. An emergency order may have expired before the decision was recorded."""
-_FAULT = re.compile(r"(?<=, which fails:).*?(?=; [0-9]{1,9} of [0-9]{1,9} providers left out by |\Z)", re.DOTALL)
+_RULE_ERROR = re.compile(r"(?<=, which fails:).*?(?=; [0-9]{1,9} of [0-9]{1,9} providers left out by |\Z)", re.DOTALL)
 """Matches the error text, the placeholder {fault}, in a line made from the frozen template `policy_fails`."""
 
 
@@ -54,10 +54,10 @@ class Rulebooks:
             index, entry = self._ahead.pop(0)
             if index > first:
                 yield self._book
-            self._book = self._changed(entry)
+            self._book = self._apply_entry(entry)
         yield self._book
 
-    def _changed(self, entry: TextPublished | TextWithdrawn) -> Rulebook:
+    def _apply_entry(self, entry: TextPublished | TextWithdrawn) -> Rulebook:
         if isinstance(entry, TextWithdrawn):
             # If an order could be withdrawn, an older version of it could be published again.
             require(
@@ -78,8 +78,8 @@ def check_decision(story: Story, step: Step, entry: StepJudged, books: Collectio
             "the log shows a payment as denied, but policies of the agent's owner do not apply to payments",
         )
         return Permit(Rulebook(), 0, entry.at_ms, NO_POLICY, check_credentials(story, step, entry, Rulebook()))
-    book, at_ms = _standing(entry, books)
-    question, vouched = _question(story, step, entry), check_credentials(story, step, entry, book)
+    book, at_ms = _find_rulebook(entry, books)
+    question, vouched = _read_question(story, step, entry), check_credentials(story, step, entry, book)
     story.link = f"{step.name}: policy"
     for offer in question.offers if vouched.is_checked else ():
         require(
@@ -91,18 +91,18 @@ def check_decision(story: Story, step: Step, entry: StepJudged, books: Collectio
     counted = (entry.providers, entry.left_out) == (again.providers, again.left_out)
     named = (entry.policy, entry.rule) == (again.start.policy, again.start.rule or "-")
     require(counted and named, f"the entry differs from the policy's decision: {again.line}")
-    shadows = _without_faults(shadow_lines(book, question, at_ms))
-    require(_without_faults(entry.shadow) == shadows, "the shadow policies decide differently than the entry records")
+    shadows = _strip_errors(shadow_lines(book, question, at_ms))
+    require(_strip_errors(entry.shadow) == shadows, "the shadow policies decide differently than the entry records")
     story.found(again.line)
     return Permit(book, question.open, at_ms, again.start, vouched) if again.start.allowed else None
 
 
-def _without_faults(lines: Iterable[str]) -> list[str]:
+def _strip_errors(lines: Iterable[str]) -> list[str]:
     """Remove the error texts of failed rules, which depend on the version of the CEL library."""
-    return [_FAULT.sub("", line) for line in lines]
+    return [_RULE_ERROR.sub("", line) for line in lines]
 
 
-def _standing(entry: StepJudged, books: Collection[Rulebook]) -> tuple[Rulebook, int]:
+def _find_rulebook(entry: StepJudged, books: Collection[Rulebook]) -> tuple[Rulebook, int]:
     for at_ms in (entry.at_ms, entry.at_ms - JUDGING_MS):
         for book in books:
             if sorted(book.in_force(at_ms)) == sorted(entry.policies):
@@ -128,14 +128,16 @@ def check_permit(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
         parsed.asked, offers, decide_each(book.enforced, "offer", facts, offers), strict=True
     ):
         # A provider may have presented its credential only after the decision, so the log would lack it.
-        may_have = bool(parsed.offers[member].credentials) and not offer["claims"] and _may_yield(book, decision)
+        may_have = (
+            bool(parsed.offers[member].credentials) and not offer["claims"] and _depends_on_credential(book, decision)
+        )
         require(decision.allowed or may_have, f"the member {short(member)} is {decision.line}")
         unproven += not decision.allowed
     lack = f"; no credential of {unproven} of them was checked here" if unproven else ""
     story.found(f"the policy allows all {len(offers)} members that were asked{lack}", is_shown=not lack)
 
 
-def _may_yield(book: Rulebook, refusal: Decision) -> bool:
+def _depends_on_credential(book: Rulebook, refusal: Decision) -> bool:
     """Return whether a credential could have changed this refusal."""
     (policy,) = (one for one in book.enforced if one.id == refusal.policy)
     rules = [one for one in policy.rules if one.name == refusal.rule] or [one for one in policy.rules if one.allows]
@@ -152,12 +154,12 @@ def check_date(story: Story, permit: Permit, parsed: ParsedReceipt) -> None:
         story.found(f"{dates}, after the end of {', '.join(ended)}", is_shown=False)
 
 
-def _question(story: Story, step: Step, entry: StepJudged) -> JobQuestion:
+def _read_question(story: Story, step: Step, entry: StepJudged) -> JobQuestion:
     clause, content = story.clause, story.file(entry.question, f"what the policy was asked about {step.name}")
     question = typed(read_json(content, "question", bytes_max=QUESTION_BYTES_MAX), JobQuestion, "question")
-    due = {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
-    due |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose}
-    for name, value in {**due, "private": step.private}.items():
+    expected = {"region": clause.region, "domain": clause.domain, "risk": clause.risk, "clause": clause.name}
+    expected |= {"step": step.name, "data_class": step.data_class, "purpose": step.purpose}
+    for name, value in {**expected, "private": step.private}.items():
         require(
             question.job.get(name) == value,
             f"the policy was evaluated with a different {name} than the clause specifies",
