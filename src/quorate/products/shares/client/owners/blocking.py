@@ -1,4 +1,4 @@
-"""Several owners, from Python without asyncio. `home` is the folder of the network, and `user` that of the keys in it.
+"""The synchronous Python API for joint computations of several data owners.
 
 qs.propose(study, "study.proposal", ["clinic-b"])            # at clinic-a
 print(reading := qs.read_proposal("study.proposal"))         # at clinic-b
@@ -156,7 +156,7 @@ def read_proposal(folder: FolderName, *, home: Home = None, user: str = USER) ->
 
 
 def require_agreed(joiner: Joiner, agree: str) -> None:
-    """The file in a shared folder may have changed since it was read."""
+    """Raise BadProposal unless the proposal's id is `agree`. A shared file may have changed since it was read."""
     if agree != joiner.reading.id:
         raise BadProposal(
             "this proposal is not the one that you agreed to",
@@ -273,5 +273,5 @@ def _run(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         loop = asyncio.get_running_loop()
     if loop is None:
         return asyncio.run(work())
-    with ThreadPoolExecutor(1) as thread:  # a notebook has a loop of its own
+    with ThreadPoolExecutor(1) as thread:  # a notebook already runs an event loop in this thread
         return thread.submit(lambda: asyncio.run(work())).result()

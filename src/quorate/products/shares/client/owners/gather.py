@@ -1,7 +1,7 @@
-"""The proposer's side: it collects the sealed parts, submits the job, shows its draw, and collects the wrapped keys.
+"""The proposer's side of a joint computation: collect the sealed shares, submit the job, and collect the owners' keys.
 
-Each step is on disk before the next begins, so a second call goes on where the first one stopped. A proposal has one
-job. Who drops out of it is left out, as long as `least` owners remain.
+Each step is saved to disk before the next begins, so a second call resumes where the first one stopped. A proposal has
+only one job. Owners that drop out are omitted from the job, as long as `least` owners remain.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ WAIT_S, KEYS_MINUTES, DRAW_WAIT_MS = 300, 30, 500
 
 @dataclass(frozen=True)
 class Gathered:
-    """`owners` are in the answer. `dropped` says of each other owner why it is not."""
+    """The result of a joint computation. It includes `owners`; `dropped` has the reason for each other owner."""
 
     value: Any
     job: str
@@ -60,7 +60,7 @@ class _KeptKeys(msgspec.Struct, frozen=True):
 
 @dataclass
 class _Answers(Generic[T]):
-    """By the positions of the owners."""
+    """The owners' responses and errors by owner position, and the positions that have not responded."""
 
     given: dict[int, T]
     faults: dict[int, QuorateError]
@@ -68,7 +68,8 @@ class _Answers(Generic[T]):
 
 
 class Gatherer:
-    """`report` hears a line whenever a wait begins. Owners have `keys_minutes` from the draw on to give their keys."""
+    """Runs a proposal as its proposer. `report` is called with a line of text whenever a wait begins. After the draw,
+    owners have `keys_minutes` to release their keys."""
 
     def __init__(self, client: Client, folder: FolderName, report: Callable[[str], None] = lambda line: None) -> None:
         self._client = client
@@ -86,12 +87,12 @@ class Gatherer:
         )
 
     async def quote(self) -> Quote:
-        """For the owners that have joined so far."""
+        """Estimate the price of the job with the owners that have joined so far."""
         answers = await self._collected(range(len(self.papers.names)), self._joined, 0, "join")
         return await self._client.quote(self._draft(list(answers.given.values())))
 
     def give(self, source: Any, reading: Mapping[str, Any]) -> Any:
-        """Joins with the proposer's own table or vector, and returns it. `reading` has keywords of `qs.table`."""
+        """Join with the proposer's own table or vector, and return it. `reading` has keywords of `qs.table`."""
         if self._own:
             source = opened(self._own.work, source, reading)
             self._own.join(source)
@@ -105,8 +106,8 @@ class Gatherer:
         return source
 
     async def gather(self, source: Any = None, wait_s: float = WAIT_S) -> Gathered:
-        """`source` is the proposer's own table. It waits up to `wait_s` for owners to join, and as long for their keys.
-        Raises OwnersMissing if too few have answered by then; it can be called again."""
+        """Run the job and return its result. `source` is the proposer's table. Wait up to `wait_s` for owners to join,
+        and again for their keys. Raises OwnersMissing if too few have responded; the call can then be repeated."""
         require_time(wait_s, "wait")
         self.give(source, {})
         kept = await self._once("job", _KeptJob, lambda: self._submitted(wait_s))
@@ -213,7 +214,7 @@ class Gatherer:
     async def _collected(
         self, asked: Iterable[int], read: Callable[[int], T | None], wait_s: float, doing: str
     ) -> _Answers[T]:
-        """Waits until all have answered, too many have failed, or the time is over."""
+        """Poll the owners until all have responded, too many have failed, or `wait_s` has passed."""
         now_s, found = asyncio.get_running_loop().time, _Answers[T]({}, {}, list(asked))
         until_s, told = now_s() + wait_s, False
         while True:
@@ -232,7 +233,7 @@ class Gatherer:
             await asyncio.sleep(LOOK_S)
 
     def _enough(self, answers: _Answers[T], done: str) -> dict[str, str]:
-        """Why each of the others is left out."""
+        """Raise unless enough owners have responded. Return why each remaining owner is left out, by name."""
         least, names = self.papers.proposal.least, self.papers.names
         if len(answers.given) + len(answers.silent) < least:
             raise next(iter(answers.faults.values()))

@@ -1,4 +1,4 @@
-"""Turns an owner's table or vector into its inputs of a plan. Each refusal comes before any share is made."""
+"""Turns an owner's table or vector into its inputs of a plan. Invalid data is rejected before any share is made."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ NO_ROWS = Digest(bytes(DIGEST_BYTES))
 ASK = "or ask the proposer for another proposal"
 AVERAGE_PLACES = 6
 QUIET_ROUNDING_MAX = 0.001
-"""The part of its length by which the default places may change a vector without a warning."""
+"""Rounding to the default places may change a vector by this fraction of its length without a warning."""
 _SWAPPED_MARKS = str.maketrans(",.", ".,")
 
 
 class OwnNumbers(NamedTuple):
-    """`rows` goes into the consent. `prints` stand for the columns, and never leave this machine."""
+    """An owner's inputs. `rows` digests the key column for the consent. `prints` are local digests of the columns."""
 
     arrays: list[Any]
     rows: Digest
@@ -36,7 +36,7 @@ class OwnNumbers(NamedTuple):
 
 
 def opened(work: ProposedWork, source: Any, reading: Mapping[str, Any]) -> Any:
-    """The table or the vector, or None for None. `reading` has keywords of `qs.table`."""
+    """Load the table or vector from `source`, which may be None. `reading` has keywords of `qs.table`."""
     if work.is_average and isinstance(source, str | os.PathLike):
         _require_none(reading.keys() - {"decimal"}, "this option applies to a table, but an average takes a vector")
         return _vector_in(os.fspath(source), work.shapes[0][-1], reading.get("decimal") or ".")
@@ -64,7 +64,7 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
         _read_columns(given, columns, key, work.rounded_to_integers)
         read = [given[column.name] for column in columns]
     except BadTable as fault:
-        if isinstance(fault.advice, PlacesAdvice):  # an owner has no such option
+        if isinstance(fault.advice, PlacesAdvice):  # an owner cannot choose the decimal places
             fault.fix = "ask the proposer to declare more places in qs.expect, or agree on a smaller unit"
         raise
     _require_declared_places(given, columns, read)
@@ -96,7 +96,7 @@ def _read_columns(given: DataTable, columns: list[Column], key: str, rounded: Co
     for column in columns:
         if column.categories:
             continue
-        # Unless the proposer or the owner has asked for rounding, the table finds the places that its numbers need.
+        # With None, the table detects the places that it needs. It rounds only if the proposer or owner asked for it.
         may_round = column.places or column in rounded or given.get_stated_places(column.name) == 0
         places[column.name] = column.places if may_round else None
     given.state(places, {}, {one.name: one.categories for one in columns if one.categories})
@@ -129,7 +129,7 @@ def _integers(given: DataTable, asked: Column) -> Any:
 
 
 def _vector_in(path: str, length: int, decimal: str) -> Any:
-    """From a `.npy` file, or a text with one number in each line."""
+    """Read a vector from a `.npy` file, or from a text file with one number on each line."""
     if decimal not in (".", ","):
         raise InvalidField(f"{decimal!r} is not a decimal mark", field="decimal", fix="pass --decimal . or --decimal ,")
     data = read_bytes(path, "vector", FILE_BYTES_MAX)
@@ -173,7 +173,7 @@ def _of_vector(vector: Any, asked: Column, length: int, clip: int) -> OwnNumbers
     whole = np.rint(scaled)
     if clip and np.isfinite(norm := np.linalg.norm(scaled)):
         scaled = scaled * min(1, clip / max(norm, 1))
-        whole = np.trunc(scaled)  # rounding up could make it longer again
+        whole = np.trunc(scaled)  # rounding up could exceed the clipping length
     if vector.any() and not whole.any():
         said = f"rounding to {asked.places} decimal places would turn every number of the vector into 0"
         raise BadTable(said, field="vector", fix="ask the proposer for more --places, or agree on a smaller unit")

@@ -1,7 +1,8 @@
-"""One owner's side of a proposal. It needs the genesis and its own keys, but no node, and it runs no code of others.
+"""One data owner's side of a proposal. It needs the genesis and the owner's keys, but no node, and runs no foreign
+code.
 
-Joining hands over only ciphertext. What binds is the second step: the owner checks the job and its draw, and wraps its
-keys for those three operators. It does so for one job, and notes that on its disk first.
+Joining publishes only ciphertext. The second step is the binding one: the owner verifies the job and its draw, and
+encrypts its keys for those three operators. It does this for only one job, and first records that job on its disk.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ class _KeptJoin(msgspec.Struct, frozen=True):
     prints: list[bytes]
     file: bytes
     numbers: bytes = b""
-    """A digest. The same cells are other numbers with another decimal mark. Releases up to 0.2.0 did not keep it."""
+    """A digest of the parsed values, which depend on the decimal mark. Releases up to 0.2.0 did not store it."""
 
 
 def _digest_of(numbers: OwnNumbers) -> bytes:
@@ -61,7 +62,7 @@ def _digest_of(numbers: OwnNumbers) -> bytes:
 
 
 def _list_marks(numbers: OwnNumbers) -> list[str]:
-    """Lists the names under which the keyring notes that these columns were contributed."""
+    """Return the names under which the keyring records that these columns were contributed."""
     return [f"used-{one.hex()[:32]}" for one in numbers.prints]
 
 
@@ -76,7 +77,7 @@ def require_aligned(papers: ProposalFolder, consents: Collection[Consent]) -> No
 
 
 class Joiner:
-    """Each step can be repeated after a restart. Raises BadProposal or RevealingPlan."""
+    """One owner's steps in a proposal. Each can be repeated after a restart. Raises BadProposal or RevealingPlan."""
 
     def __init__(
         self, folder: FolderName | ProposalFolder, draw_verifier: DrawVerifier, keyring: Keyring, draw: RandomBytes
@@ -106,7 +107,7 @@ class Joiner:
         return self._keyring.has_paper(self.papers.id, "joined")
 
     def join(self, source: Any, allow: Collection[str] = ()) -> None:
-        """Seals shares of the table or vector, and signs the proposal. Afterwards `source` may be None."""
+        """Seal shares of the table or vector, and sign the proposal. In later calls, `source` may be None."""
         for word in sorted(set(allow) - {REPEATED}):
             raise errors.InvalidField(
                 f"{word[:40]!r} is not a valid value for --allow in this command",
@@ -128,7 +129,7 @@ class Joiner:
         put(self.papers.folder, f"{self.name}.joined", self._kept().file)
 
     def check(self, source: Any) -> None:
-        """Raises the error for which `join` would reject the vector of an average without noise. It writes nothing."""
+        """Raise the error that `join` would raise for the vector of an average without noise. Write nothing."""
         self._require_staying()
         numbers = numbers_of(self.work, self.position, source)
         if self.has_joined:
@@ -184,7 +185,7 @@ class Joiner:
 
     @property
     def epsilon_spent(self) -> float:
-        """In all averages with noise that this user has joined and not left."""
+        """The total epsilon of all noisy averages that this user has joined and not withdrawn from."""
         return epsilon_of_all(each) if (each := self._epsilons()) else 0
 
     def _epsilons(self) -> list[int]:
@@ -226,7 +227,7 @@ class Joiner:
                     raise errors.RevealingPlan(said, field="table", fix=fix)
 
     async def keys_when_drawn(self, wait_s: float, waiting: Callable[[], None] = lambda: None) -> str:
-        """The id of the job that has got the keys, or an empty text if no job has come within `wait_s`."""
+        """Wait up to `wait_s` for the job, and release the keys to it. Return its id, or "" if none appeared."""
         require_time(wait_s, "wait")
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + wait_s
@@ -240,7 +241,7 @@ class Joiner:
         return self.give_keys()
 
     def give_keys(self) -> str:
-        """Raises NotAsProposed for a job or a draw that does not verify, and KeysGiven for a second one."""
+        """Release the keys. Raises NotAsProposed for an invalid job or draw, and KeysGiven for a second one."""
         self._require_staying()
         self.papers.require_open()
         kept = self._kept()
@@ -286,7 +287,7 @@ class Joiner:
                 field="consents",
             )
         tier.public.verify(job)
-        tier.public.session(core, file.program)  # the signatures, the requester and the operators
+        tier.public.session(core, file.program)  # verifies the signatures, the requester and the operators
         require_aligned(self.papers, consents)
         if len(file.draws.draws) != 1:
             raise errors.BadCommitment(
@@ -301,7 +302,7 @@ class Joiner:
         )
 
     def withdraw(self) -> None:
-        """From now on this owner gives no keys, so its parts stay noise. Raises KeysGiven if it is too late."""
+        """Refuse ever to release the keys, so the shares stay unreadable. Raises KeysGiven if it is too late."""
         if (decided := self._keyring.keep_paper(self.papers.id, "decided", WITHDRAWN)) != WITHDRAWN:
             said = f"your keys were already released to job {decided.hex()[:12]}, and cannot be taken back"
             raise errors.KeysGiven(said, field="proposal", fix="ask the proposer to cancel the job")

@@ -1,7 +1,7 @@
-"""The noise of an average, and an owner's account of it.
+"""Differential privacy noise for an average, and the accounting of an owner's total privacy loss.
 
-Each owner adds a part of the variance, so that the fewest owners beside the proposer together add all of it. The
-account is exact: several Gaussian mechanisms act like one, whose 1 / scale^2 is the sum of theirs (Dong, Roth and Su
+Each owner adds part of the variance, so that the minimum number of owners besides the proposer adds all of it. The
+accounting is exact: Gaussian mechanisms compose into one whose 1 / scale^2 is the sum of theirs (Dong, Roth and Su
 2019).
 """
 
@@ -15,18 +15,18 @@ from quorate.client.gaussian_noise import DELTA_PPB, SENSITIVITY, delta_of, scal
 DELTA = DELTA_PPB / 10**9
 EPSILON_BUDGET = 10.0
 DEVIATION_MIN = 16
-"""In last places. From here on, a sum of discrete Gaussians cannot be told from a single one."""
+"""In units of the last decimal place. From this size, a sum of discrete Gaussians looks like a single one."""
 DEVIATIONS_OF_ROOM = 20
 
 
 def own_deviation(clip: int, epsilon_milli: int, owners: int) -> int:
-    """What each of `owners` adds, in last places."""
+    """Return the standard deviation of the noise that each of `owners` adds, in units of the last decimal place."""
     whole = scale_for(epsilon_milli / 1000, DELTA) * SENSITIVITY * clip
     return max(DEVIATION_MIN, math.ceil(whole / math.sqrt(owners)) + 1)
 
 
 def epsilon_of_all(each_milli: Iterable[int]) -> float:
-    """The epsilon of several averages together, at the delta of one."""
+    """Return the combined epsilon of several averages, at the same `DELTA` as a single one."""
     scale = sum(scale_for(one / 1000, DELTA) ** -2 for one in each_milli) ** -0.5
     low, high = 0.0, 1e9
     for _ in range(80):

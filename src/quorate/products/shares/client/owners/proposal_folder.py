@@ -1,11 +1,11 @@
-"""The folder of a proposal. People share it, or send each other its files. Nobody has to trust it: each file is signed
-or proven, and holds no secret but the names of the columns.
+"""The directory of a proposal. Owners share it, or send each other its files. Nobody has to trust it: each file is
+signed or verifiable, and reveals nothing confidential except the names of the columns.
 
     proposal          the proposer's terms
-    NAME.joined       an owner's consent, and its three sealed parts
+    NAME.joined       an owner's consent, and its three sealed shares
     job               the job and the evidence of its draw
-    NAME.keys         an owner's keys, wrapped for the three operators of that job
-    NAME.withdrawn    an owner will give no keys
+    NAME.keys         an owner's keys, encrypted for the three operators of that job
+    NAME.withdrawn    an owner's statement that it will release no keys
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ V = TypeVar("V", bound=Value)
 FolderName = str | os.PathLike[str]
 PROPOSAL, JOB = "proposal", "job"
 LOOK_S = 0.2
-"""How often somebody who waits looks into the folder."""
+"""The interval at which a waiting party polls the directory."""
 
 
 def require_time(amount: float, field: str, least: float = 0) -> None:
@@ -60,7 +60,7 @@ def _require_signed(signer: NodeId, network: bytes, value: Value, file: Proposal
 
 
 def put(folder: Path, name: str, data: bytes) -> None:
-    """Others must never see half a file. They can read it if the user's umask lets them."""
+    """Write a file atomically, so that others never see half of it. The user's umask decides who can read it."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         with open_replacement(folder / name) as file:
@@ -70,7 +70,7 @@ def put(folder: Path, name: str, data: bytes) -> None:
 
 
 class ProposalFolder:
-    """The folder of one proposal, whose signature has been checked. Raises BadProposal."""
+    """The directory of one proposal. The constructor verifies the proposal's signature, and raises BadProposal."""
 
     def __init__(self, folder: FolderName, network: Digest) -> None:
         self.folder = Path(folder)
@@ -104,7 +104,7 @@ class ProposalFolder:
             )
 
     def has(self, name: str) -> bool:
-        return os.path.isfile(self.folder / name)  # it never raises
+        return os.path.isfile(self.folder / name)  # unlike Path.is_file, this never raises
 
     def read(self, name: str, kind: type[V]) -> V:
         return decode(content_of(self.folder / name, name, kind.size_max), kind)
@@ -113,7 +113,7 @@ class ProposalFolder:
         put(self.folder, name, encode(value))
 
     def joined(self, at: int) -> JoinedFile | None:
-        """What this owner has given. Raises a QuorateError if the file is not that."""
+        """Return the verified contribution of the owner at position `at`, if any. Raises QuorateError."""
         if not self.has(name := f"{self.names[at]}.joined"):
             return None
         file = self.read(name, JoinedFile)
@@ -125,7 +125,7 @@ class ProposalFolder:
         return file
 
     def last_word(self, at: int) -> LastWord | None:
-        """Raises a QuorateError for a file that this owner has not signed."""
+        """Return the owner's signed withdrawal or keys, if any. Raises QuorateError for an invalid file."""
         for name in (f"{self.names[at]}.withdrawn", f"{self.names[at]}.keys"):
             if self.has(name):
                 file = self.read(name, LastWordFile)

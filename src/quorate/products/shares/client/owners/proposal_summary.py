@@ -1,5 +1,5 @@
-"""Says what a proposal means for one owner. Every sentence follows from the plan and the signed terms. The proposer's
-own words are only the names of owners, columns and categories."""
+"""Describes what a proposal means for one owner. Every sentence is derived from the plan and the signed terms. The only
+text that comes from the proposer is the names of owners, columns and categories."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.tables import Column, folded
 
 ROWS_PER_SUM, ROWS_MIN = 5, 10
-"""With fewer rows, the sums would be nearly enough equations to solve for the rows."""
+"""The fewest rows per revealed sum, and in total. With fewer, the sums could nearly be solved for the rows."""
 TERMS_SHOWN = 12
 ID_DIGITS = 32
 ROUNDS_TO_INTEGERS = " "
-"""Follows the name of a column for which the study declares 0 places. A column without declared places has 0 too, but
-is never rounded. Earlier releases reject a new field in a proposal, but find a column despite this space."""
+"""The suffix of a column's name if the study declares 0 places for it. A column without declared places has 0 too, but
+is never rounded. Earlier releases would reject a new field in a proposal, but they ignore this space in a name."""
 _PLAIN = re.compile(r"\w[\w .%/-]{0,47}")
 
 
 @dataclass(frozen=True)
 class ProposalReading:
-    """`lines` has the words, by their subject. `id` names the proposal for `agree`."""
+    """A readable description of a proposal. `lines` maps each subject to its text. `id` is the value for `agree`."""
 
     id: str
     lines: dict[str, str]
@@ -36,8 +36,8 @@ class ProposalReading:
 
 
 class ProposedWork:
-    """A proposal as owners take it: an average of vectors, or a study of tables. Raises BadProposal, or RevealingPlan
-    if it would show the rows of any owner but the proposer. The `columns` have no numbers."""
+    """A validated proposal: an average of vectors, or a study of tables. `columns` describes the inputs, without data.
+    Raises BadProposal, or RevealingPlan if the result would reveal the rows of an owner other than the proposer."""
 
     def __init__(self, papers: ProposalFolder) -> None:
         self.papers = papers
@@ -66,12 +66,12 @@ class ProposedWork:
 
     @property
     def least_others(self) -> int:
-        """The fewest owners in the answer, beside the proposer."""
+        """The minimum number of owners in the result, not counting the proposer."""
         return self.proposal.least - (len(self.own) - len(self.others))
 
     @property
     def deviation(self) -> int:
-        """Of each owner's noise, in last places. 0 without noise."""
+        """The standard deviation of each owner's noise, in units of the last decimal place; 0 without noise."""
         epsilon_milli = self.sheet.epsilon_milli
         return epsilon_milli and own_deviation(self.sheet.clip, epsilon_milli, self.least_others)
 
@@ -90,7 +90,7 @@ class ProposedWork:
                 limit="at least 2 owners besides the proposer",
                 fix="increase --least, or add owners",
             )
-        if sheet.epsilon_milli:  # an owner that had to cut its noise off would add too little
+        if sheet.epsilon_milli:  # noise that is clipped to the range would protect too little
             room, given = sheet.clip + (DEVIATIONS_OF_ROOM - 1) * self.deviation, self.columns[0]
             _require(
                 given.low <= -room and room <= given.high < 2**60,
@@ -104,7 +104,7 @@ class ProposedWork:
         _require(not (sheet.clip or sheet.epsilon_milli), "only an average can have clipping and noise")
         tables: list[int | None] = [None] * len(plan.inputs)
         for position, own in enumerate(self.own):
-            names = {folded(sheet.key), *(folded(self.columns[at].name) for at in own)}  # as a table finds them
+            names = {folded(sheet.key), *(folded(self.columns[at].name) for at in own)}  # as in a table's lookup
             _require(len(names) > len(own), "the proposal requests a column twice, or uses its key column as a number")
             for at in own:
                 tables[at] = table = 0 if sheet.key else position
@@ -121,7 +121,7 @@ class ProposedWork:
         return sums
 
     def reading(self, position: int | None) -> ProposalReading:
-        """For the owner at `position`. For None, it has only what holds for all."""
+        """Describe the proposal for the owner at `position`. With None, describe only what applies to all."""
         proposal, name = self.proposal, self.papers.id.hex()[:ID_DIGITS]
         own = self.papers.position(proposal.proposer)
         proposer = f"key {proposal.proposer.hex()[:16]}" if own is None else self._who(own)
@@ -186,7 +186,7 @@ class ProposedWork:
             words += " Some multiply your columns, so a rare value in one column can reveal the rest of its row."
         if not (mixed := sum(not term <= own for term in yours)):
             return f"{words} Anyone who knows all your other rows can compute the remaining one."
-        # The proposer states the ranges, and real values may need far fewer bits. So the bits come first.
+        # The text leads with bits, because the proposer chooses the ranges and real values may need far fewer.
         bits, values = mixed * PRIMES[0].bit_length() * circuit.primes, len(own) * self.shapes[position][0]
         width = min(max(1, (self.columns[at].high - self.columns[at].low).bit_length()) for at in own)
         return (

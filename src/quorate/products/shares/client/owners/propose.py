@@ -1,4 +1,4 @@
-"""Makes a proposal. A study is traced here, on stand-ins for the tables, so that owners get a plan and never code."""
+"""Creates a proposal. A study's function is traced here on placeholder tables, so owners get a plan and never code."""
 
 from __future__ import annotations
 
@@ -48,13 +48,13 @@ HOURS, HOURS_MAX = 72, 24 * 30
 TRIED_MAX = 64
 EPSILON_MAX = 1000
 AVERAGED_MAX = 8_300_000
-"""The shares of so many numbers fit into the input of one operator."""
+"""The most numbers, over all owners, whose shares fit into the input of one operator."""
 OwnerNames = Mapping[str, str] | Sequence[str]
 
 
 @dataclass(frozen=True)
 class ExpectedTable:
-    """What a study takes from one owner. `expect` makes it."""
+    """The table that a study requires from one owner. `expect` creates it."""
 
     stand_in: DataTable
     key: str
@@ -91,7 +91,7 @@ def expect(
 
 
 class Proposed(NamedTuple):
-    """A proposal before it has keys and operators. `columns` are by the names of the owners."""
+    """A proposal before account ids and operators are chosen. `columns` is keyed by owner name."""
 
     plan: Plan
     finish: bytes
@@ -102,7 +102,7 @@ class Proposed(NamedTuple):
 
 
 def study_of(program: SharesProgram) -> Proposed:
-    """Each parameter with `expect` is an owner. Its name has hyphens for the underscores."""
+    """Trace a study. Each parameter with an `expect` default names an owner, with hyphens for underscores."""
     if not isinstance(program, SharesProgram):
         raise InvalidField(
             "the study (the joint computation that you propose) is not a function marked with @qs.program",
@@ -159,8 +159,8 @@ def _copy(stand_in: DataTable) -> DataTable:
 
 
 class AverageTerms(NamedTuple):
-    """Vectors of `size` numbers with `places`. They lie in `range`, or owners shorten them to the length `clip`. With
-    `epsilon`, owners add Gaussian noise."""
+    """The terms of an average of vectors, each of `size` numbers with `places` decimal places. The numbers lie in
+    `range`, or owners shorten their vector to the length `clip`. With `epsilon`, owners add Gaussian noise."""
 
     size: int
     range: Sequence[float] | None = None
@@ -222,7 +222,7 @@ def _epsilon_milli(epsilon: float, clip: int) -> int:
 
 
 def named_owners(owners: OwnerNames) -> dict[str, str]:
-    """From a dict, or from texts such as `clinic-b` and `clinic-b=ID`."""
+    """Return the owners' ids by name, from a mapping or from strings such as `clinic-b` and `clinic-b=ID`."""
     listed = [owners] if isinstance(owners, str) else owners
     pairs = list(listed.items()) if isinstance(listed, Mapping) else [one.partition("=")[::2] for one in listed]
     if not 1 <= len(dict(pairs)) == len(pairs) <= OWNERS_MAX:
@@ -237,7 +237,7 @@ def named_owners(owners: OwnerNames) -> dict[str, str]:
 
 
 class ProposalTerms(NamedTuple):
-    """`owners` has the id of each, or an empty text for a member of the network with that name."""
+    """The terms of a proposal. `owners` maps each name to an id, or to "" for the network member of that name."""
 
     owners: dict[str, str]
     least: int | None = None
@@ -246,7 +246,7 @@ class ProposalTerms(NamedTuple):
 
 
 async def propose(client: Client, folder: FolderName, proposed: Proposed, terms: ProposalTerms) -> ProposedWork:
-    """Writes the proposal into `folder`. It is refused here if any owner would refuse it."""
+    """Write the proposal into `folder`. It first has to pass the same checks that each owner will apply."""
     require_local(folder, "folder")
     tools, folder = client.proposer, Path(folder)
     if (folder / PROPOSAL).exists():
@@ -282,7 +282,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
 
 
 async def _accounts(client: Client, names: list[str], others: dict[str, str]) -> dict[str, NodeId]:
-    """The one owner that is not among `others` is the proposer."""
+    """Return each owner's account id by name. The one owner that is missing from `others` is the proposer."""
     own = [name for name in names if name not in others]
     if others.keys() - set(names) or len(own) > 1:
         fix = "list every owner except yourself with --with"
@@ -304,7 +304,8 @@ async def _accounts(client: Client, names: list[str], others: dict[str, str]) ->
 
 
 async def _operators(client: Client, plan: Plan, named: str | Sequence[str] | None) -> tuple[str, ...]:
-    """Owners must know the three before they sign. A draw among more would be one from the proposer's own roster."""
+    """Choose exactly three operators. Owners must know them before they sign, and a draw from a longer list would add
+    nothing, because the proposer would choose that list."""
     chosen = operators_named(named or ())
     if chosen and len(chosen) != PARTS:
         raise InvalidField(
@@ -319,7 +320,7 @@ async def _operators(client: Client, plan: Plan, named: str | Sequence[str] | No
 
     quote = await quoted(chosen)
     offered = () if chosen else sorted({offer.operator for offer in quote.offers})
-    for chosen in islice(combinations(offered, PARTS), TRIED_MAX):  # some may share a neighbourhood
+    for chosen in islice(combinations(offered, PARTS), TRIED_MAX):  # operators in one neighbourhood cannot be combined
         if not (quote := await quoted(chosen)).error:
             break
     if quote.error:
