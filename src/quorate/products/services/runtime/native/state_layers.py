@@ -142,9 +142,7 @@ class StateDraft:
             if (name in code and not self._is_intact(folder.entries.get(name), entry)) or (
                 is_replaced and self._has_code(entry)
             ):
-                raise CallFailed(
-                    f"the app changed its code at {_quote_path(path + name)}; deploy a new version instead"
-                )
+                raise CallFailed(f"the app changed its code at {_quote(path + name)}; deploy a new version instead")
         for name in sorted(folder.entries.keys() - code - {BYTECODE}):
             item = self._put_entry(folder, name, wanted.get(name), stored.get(name), path + name)
             if item is not None and (name in stored or not _adds_nothing(item, shipped.get(name))):
@@ -165,7 +163,7 @@ class StateDraft:
         if isinstance(entry, RefusedEntry):
             if self._skips_refused:
                 return None
-            raise CallFailed(f"{_quote_path(path)} {entry.why}, so the state cannot keep it", entry.status)
+            raise CallFailed(f"{_quote(path)} {entry.why}, so the state cannot keep it", entry.status)
         if isinstance(entry, FileRecord):
             if is_side_file(folder, name):
                 return None
@@ -209,7 +207,7 @@ def _adds_nothing(item: FolderItem, shipped: FolderItem | None) -> bool:
     return item.piece == (EMPTY_FOLDER if item.is_folder else shipped.piece)
 
 
-def _quote_path(path: str) -> str:
+def _quote(path: str) -> str:
     return ascii(path[:_SHOWN_CHARACTERS])
 
 

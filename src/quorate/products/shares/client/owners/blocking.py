@@ -75,7 +75,7 @@ def propose(
         RevealingPlan: The result would reveal an owner's rows.
     """
     options = {"least": least, "operators": operators, "hours": hours, "home": home, "user": user, **unknown}
-    return _proposed(study_of(study), folder, named_owners(owners), options)
+    return _propose(study_of(study), folder, named_owners(owners), options)
 
 
 def propose_average(
@@ -120,10 +120,10 @@ def propose_average(
     named = named_owners(owners)
     terms = AverageTerms(size, range=range, places=places, clip=clip, epsilon=epsilon)
     options = {"least": least, "operators": operators, "hours": hours, "home": home, "user": user, **unknown}
-    return _proposed(average_of(list(named), terms), folder, named, options)
+    return _propose(average_of(list(named), terms), folder, named, options)
 
 
-def _proposed(proposed: Proposed, folder: FolderName, owners: dict[str, str], options: Any) -> ProposalReading:
+def _propose(proposed: Proposed, folder: FolderName, owners: dict[str, str], options: Any) -> ProposalReading:
     home, user = options.pop("home", None), options.pop("user", USER)
     for name in sorted(options.keys() - set(ProposalTerms._fields[1:])):
         raise InvalidField(f"there is no option named {name}", field=name, fix="see help(qs.propose)")

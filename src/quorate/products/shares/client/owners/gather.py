@@ -88,7 +88,7 @@ class Gatherer:
 
     async def quote(self) -> Quote:
         """Estimate the price of the job with the owners that have joined so far."""
-        answers = await self._collected(range(len(self.papers.names)), self._joined, 0, "join")
+        answers = await self._collect(range(len(self.papers.names)), self._joined, 0, "join")
         return await self._client.quote(self._draft(list(answers.given.values())))
 
     def give(self, source: Any, reading: Mapping[str, Any]) -> Any:
@@ -110,18 +110,18 @@ class Gatherer:
         and again for their keys. Raises OwnersMissing if too few have responded; the call can then be repeated."""
         require_time(wait_s, "wait")
         self.give(source, {})
-        kept = await self._once("job", _KeptJob, lambda: self._submitted(wait_s))
-        keys = await self._once("keys", _KeptKeys, lambda: self._keys(kept, wait_s))
+        kept = await self._run_once("job", _KeptJob, lambda: self._submit(wait_s))
+        keys = await self._run_once("keys", _KeptKeys, lambda: self._keys(kept, wait_s))
         job = kept.job.hex()
         if (await self._client.status(job)).needs_wraps:
             await self._client.api.ask(endpoints.wrap, decode(keys.wraps, Wraps))
         try:
             result = await self._client.wait(job, final=False)
             count = int(result.arrays()[-1])
-        except SessionFailed as fault:
-            said = await self._client.shares.reasons(job) or fault.message
+        except SessionFailed as error:
+            reason = await self._client.shares.reasons(job) or error.message
             fix = "create a new proposal; an operator failed or cheated, or an owner's shares are inconsistent"
-            raise SessionFailed(said, field=f"job {job[:12]}", fix=fix) from None
+            raise SessionFailed(reason, field=f"job {job[:12]}", fix=fix) from None
         owners = tuple(name for name in self.papers.names if name not in keys.dropped)
         if count != len(owners):
             raise OwnerRange(
@@ -133,16 +133,16 @@ class Gatherer:
         result = result if result.outcome.settlement else await self._client.wait(job)
         return Gathered(result.value(), job, owners, keys.dropped, result)
 
-    async def _once(self, name: str, kind: type[T], step: Callable[[], Any]) -> T:
+    async def _run_once(self, name: str, kind: type[T], step: Callable[[], Any]) -> T:
         keyring = self._tools.keyring
         kept = keyring.paper(self.papers.id, name)
         kept = kept or keyring.keep_paper(self.papers.id, name, msgspec.msgpack.encode(await step()))
         return msgspec.msgpack.decode(kept, type=kind)
 
-    async def _submitted(self, wait_s: float) -> _KeptJob:
+    async def _submit(self, wait_s: float) -> _KeptJob:
         self.papers.require_open()
-        answers = await self._collected(range(len(self.papers.names)), self._joined, wait_s, "join")
-        dropped = self._enough(answers, "joined")
+        answers = await self._collect(range(len(self.papers.names)), self._joined, wait_s, "join")
+        dropped = self._require_enough(answers, "joined")
         files = [file for _, file in sorted(answers.given.items())]
         require_aligned(self.papers, [file.signed.consent for file in files])
         draft = self._draft(files)
@@ -172,9 +172,9 @@ class Gatherer:
         if self._own:
             self._own.give_keys()
         joined = [signed.consent.owner for signed in decode(kept.program, Gathering).consents]
-        answers = await self._collected(joined, self._wraps, wait_s, "release their keys")
+        answers = await self._collect(joined, self._wraps, wait_s, "release their keys")
         try:
-            dropped = self._enough(answers, "released their keys")
+            dropped = self._require_enough(answers, "released their keys")
         except OwnerWithdrew:
             await self._client.cancel(job.hex())
             raise
@@ -211,40 +211,40 @@ class Gatherer:
             )
         return word.wraps if word else None
 
-    async def _collected(
-        self, asked: Iterable[int], read: Callable[[int], T | None], wait_s: float, doing: str
+    async def _collect(
+        self, owners: Iterable[int], read: Callable[[int], T | None], wait_s: float, doing: str
     ) -> _Answers[T]:
         """Poll the owners until all have responded, too many have failed, or `wait_s` has passed."""
-        now_s, found = asyncio.get_running_loop().time, _Answers[T]({}, {}, list(asked))
-        until_s, told = now_s() + wait_s, False
+        now_s, found = asyncio.get_running_loop().time, _Answers[T]({}, {}, list(owners))
+        until_s, logged = now_s() + wait_s, False
         while True:
             for at in found.silent:
                 try:
                     found.given |= {at: answer} if (answer := read(at)) else {}
-                except QuorateError as fault:
-                    found.faults[at] = fault
+                except QuorateError as error:
+                    found.faults[at] = error
             found.silent = [at for at in found.silent if at not in found.given and at not in found.faults]
             is_lost = len(found.given) + len(found.silent) < self.papers.proposal.least
             if not found.silent or is_lost or now_s() >= until_s:
                 return found
-            if not told:
-                self._report(f"up to {wait_s:g} s for these owners to {doing}: {self._named(found.silent)}")
-            told = True
+            if not logged:
+                self._report(f"up to {wait_s:g} s for these owners to {doing}: {self._list_names(found.silent)}")
+            logged = True
             await asyncio.sleep(LOOK_S)
 
-    def _enough(self, answers: _Answers[T], done: str) -> dict[str, str]:
+    def _require_enough(self, answers: _Answers[T], done: str) -> dict[str, str]:
         """Raise unless enough owners have responded. Return why each remaining owner is left out, by name."""
         least, names = self.papers.proposal.least, self.papers.names
         if len(answers.given) + len(answers.silent) < least:
             raise next(iter(answers.faults.values()))
         if len(answers.given) < least:
-            said, fix = (
-                f"these owners have not {done}: {self._named(answers.silent)}",
+            text, fix = (
+                f"these owners have not {done}: {self._list_names(answers.silent)}",
                 "ask them to run quorate shares join, then run gather again",
             )
-            raise OwnersMissing(said, field="owners", limit=f"at least {least} of {len(names)}", fix=fix)
+            raise OwnersMissing(text, field="owners", limit=f"at least {least} of {len(names)}", fix=fix)
         silent = {names[at]: f"this owner has not {done.replace('their', 'its')}" for at in answers.silent}
-        return silent | {names[at]: fault.message for at, fault in answers.faults.items()}
+        return silent | {names[at]: error.message for at, error in answers.faults.items()}
 
-    def _named(self, positions: list[int]) -> str:
+    def _list_names(self, positions: list[int]) -> str:
         return ", ".join(self.papers.names[at] for at in positions)

@@ -39,7 +39,7 @@ def opened(work: ProposedWork, source: Any, reading: Mapping[str, Any]) -> Any:
     """Load the table or vector from `source`, which may be None. `reading` has keywords of `qs.table`."""
     if work.is_average and isinstance(source, str | os.PathLike):
         _require_none(reading.keys() - {"decimal"}, "this option applies to a table, but an average takes a vector")
-        return _vector_in(os.fspath(source), work.shapes[0][-1], reading.get("decimal") or ".")
+        return _read_vector(os.fspath(source), work.shapes[0][-1], reading.get("decimal") or ".")
     if source is None or work.is_average or isinstance(source, DataTable):
         _require_none(set(reading), "this option applies to a table file, but no file was passed")
         return source
@@ -59,20 +59,20 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
     columns, length = [work.columns[at] for at in work.own[position]], work.shapes[position][-1]
     given, key = opened(work, source, {}), work.sheet.key
     if work.is_average:
-        return _of_vector(_vector(given), columns[0], length, work.sheet.clip)
+        return _encode_vector(_vector(given), columns[0], length, work.sheet.clip)
     try:
         _read_columns(given, columns, key, work.rounded_to_integers)
         read = [given[column.name] for column in columns]
-    except BadTable as fault:
-        if isinstance(fault.advice, PlacesAdvice):  # an owner cannot choose the decimal places
-            fault.fix = "ask the proposer to declare more places in qs.expect, or agree on a smaller unit"
+    except BadTable as error:
+        if isinstance(error.advice, PlacesAdvice):  # an owner cannot choose the decimal places
+            error.fix = "ask the proposer to declare more places in qs.expect, or agree on a smaller unit"
         raise
     _require_declared_places(given, columns, read)
     if given.rows != length:
-        said = f"the table does not have the proposed number of rows: it has {given.rows:,}" + (
+        text = f"the table does not have the proposed number of rows: it has {given.rows:,}" + (
             f" after {given.dropped:,} were dropped" if given.dropped else ""
         )
-        raise OwnerShape(said, field=given.name, limit=f"{length:,}", fix=f"select the rows with --rows, {ASK}")
+        raise OwnerShape(text, field=given.name, limit=f"{length:,}", fix=f"select the rows with --rows, {ASK}")
     keys = given.texts(key) if key else []
     if len(set(keys)) < len(keys):
         raise RowsNotAligned(
@@ -121,23 +121,23 @@ def _integers(given: DataTable, asked: Column) -> Any:
     name = asked.name
     integers = given[name].integers
     for at in np.flatnonzero((integers < asked.low) | (integers > asked.high))[:1]:
-        said = f"the value {given[name].values[at]} is outside the proposed range"
+        text = f"the value {given[name].values[at]} is outside the proposed range"
         raise OwnerRange(
-            said, field=given.place(name, at), limit=str(asked), fix=f"leave out the row with --skip-rows, {ASK}"
+            text, field=given.place(name, at), limit=str(asked), fix=f"leave out the row with --skip-rows, {ASK}"
         )
     return integers
 
 
-def _vector_in(path: str, length: int, decimal: str) -> Any:
+def _read_vector(path: str, length: int, decimal: str) -> Any:
     """Read a vector from a `.npy` file, or from a text file with one number on each line."""
     if decimal not in (".", ","):
         raise InvalidField(f"{decimal!r} is not a decimal mark", field="decimal", fix="pass --decimal . or --decimal ,")
     data = read_bytes(path, "vector", FILE_BYTES_MAX)
     if data.startswith(b"\x93NUMPY"):
         return _vector(io.BytesIO(data))
-    text = decode_text(data, path, "vector", BadTable)
+    content = decode_text(data, path, "vector", BadTable)
     numbers: list[float] = []
-    for word in re.finditer(r"\S+", text):
+    for word in re.finditer(r"\S+", content):
         if len(numbers) == length:
             raise OwnerShape(
                 "the vector has more numbers than the proposal specifies",
@@ -148,10 +148,10 @@ def _vector_in(path: str, length: int, decimal: str) -> Any:
         try:
             numbers.append(float(word[0] if decimal == "." else word[0].translate(_SWAPPED_MARKS)))
         except ValueError:
-            line = text.count("\n", 0, word.start()) + 1
-            said = f"the file is not a list of numbers: line {line} of {path} has {word[0][:40]!r}"
+            line = content.count("\n", 0, word.start()) + 1
+            text = f"the file is not a list of numbers: line {line} of {path} has {word[0][:40]!r}"
             fix = "write one number on each line, without thousands separators; for decimal commas, pass --decimal ,"
-            raise BadTable(said, field="vector", fix=fix) from None
+            raise BadTable(text, field="vector", fix=fix) from None
     return np.array(numbers)
 
 
@@ -165,21 +165,21 @@ def _vector(source: Any) -> Any:
         raise BadTable("the vector is not a list of numbers", field="vector", fix=fix) from None
 
 
-def _of_vector(vector: Any, asked: Column, length: int, clip: int) -> OwnNumbers:
+def _encode_vector(vector: Any, asked: Column, length: int, clip: int) -> OwnNumbers:
     if vector.size != length:
-        said = f"the vector has {vector.size:,} numbers, which differs from the proposal"
-        raise OwnerShape(said, field="vector", limit=f"{length:,}", fix=f"correct the vector, {ASK}")
+        text = f"the vector has {vector.size:,} numbers, which differs from the proposal"
+        raise OwnerShape(text, field="vector", limit=f"{length:,}", fix=f"correct the vector, {ASK}")
     scaled = vector * 10.0**asked.places
     whole = np.rint(scaled)
     if clip and np.isfinite(norm := np.linalg.norm(scaled)):
         scaled = scaled * min(1, clip / max(norm, 1))
         whole = np.trunc(scaled)  # rounding up could exceed the clipping length
     if vector.any() and not whole.any():
-        said = f"rounding to {asked.places} decimal places would turn every number of the vector into 0"
-        raise BadTable(said, field="vector", fix="ask the proposer for more --places, or agree on a smaller unit")
+        text = f"rounding to {asked.places} decimal places would turn every number of the vector into 0"
+        raise BadTable(text, field="vector", fix="ask the proposer for more --places, or agree on a smaller unit")
     for at in np.flatnonzero(~((whole >= max(asked.low, -(2**62))) & (whole <= min(asked.high, 2**62))))[:1]:
-        said = f"the value {vector[at]:g} is outside the proposed range"
-        raise OwnerRange(said, field=f"vector[{at}]", limit=str(asked), fix=f"correct the vector, {ASK}")
+        text = f"the value {vector[at]:g} is outside the proposed range"
+        raise OwnerRange(text, field=f"vector[{at}]", limit=str(asked), fix=f"correct the vector, {ASK}")
     lost, size = np.linalg.norm(whole - scaled), np.linalg.norm(scaled)
     if asked.places == AVERAGE_PLACES and lost > QUIET_ROUNDING_MAX * size:
         print_warning(

@@ -69,11 +69,11 @@ def _list_marks(numbers: OwnNumbers) -> list[str]:
 def require_aligned(papers: ProposalFolder, consents: Collection[Consent]) -> None:
     if len({consent.rows for consent in consents}) > 1:
         who = " and ".join(papers.names[consent.owner] for consent in consents)
-        said, fix = (
+        text, fix = (
             f"{who} do not have the same values in the key column",
             "agree on the rows first, and spell their keys identically",
         )
-        raise errors.RowsNotAligned(said, field=f"column {papers.sheet.key}", fix=fix)
+        raise errors.RowsNotAligned(text, field=f"column {papers.sheet.key}", fix=fix)
 
 
 class Joiner:
@@ -89,9 +89,9 @@ class Joiner:
         self._keyring = keyring
         self._draw = draw
         if (position := papers.position(draw_verifier.identity.node_id)) is None:
-            said = f"the proposal does not list your key {draw_verifier.identity.node_id.hex()[:16]} as an owner"
+            text = f"the proposal does not list your key {draw_verifier.identity.node_id.hex()[:16]} as an owner"
             raise errors.BadProposal(
-                said, field="proposal", fix="send the proposer your id from quorate key show, or use --as"
+                text, field="proposal", fix="send the proposer your id from quorate key show, or use --as"
             )
         self.work = ProposedWork(papers)
         self.position = position
@@ -115,7 +115,7 @@ class Joiner:
                 limit=REPEATED,
                 fix="omit it from --allow",
             )
-        self._require_staying()
+        self._require_active()
         if source is None and not self.has_joined:
             raise errors.WrongArguments(
                 f"{self.name} has not contributed a table yet", field="table", fix="pass the file of your table"
@@ -123,14 +123,14 @@ class Joiner:
         numbers = None if source is None else numbers_of(self.work, self.position, source)
         if numbers and not self.has_joined:
             self.papers.require_open()
-            self._keyring.keep_paper(self.papers.id, "joined", self._sealed(numbers, allow))
+            self._keyring.keep_paper(self.papers.id, "joined", self._seal(numbers, allow))
         if numbers:
             self._require_same(numbers)
         put(self.papers.folder, f"{self.name}.joined", self._kept().file)
 
     def check(self, source: Any) -> None:
         """Raise the error that `join` would raise for the vector of an average without noise. Write nothing."""
-        self._require_staying()
+        self._require_active()
         numbers = numbers_of(self.work, self.position, source)
         if self.has_joined:
             self._require_same(numbers)
@@ -152,12 +152,12 @@ class Joiner:
     def _kept(self) -> _KeptJoin:
         return msgspec.msgpack.decode(self._keyring.paper(self.papers.id, "joined"), type=_KeptJoin)
 
-    def _sealed(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
+    def _seal(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
         papers = self.papers
         identity = self._draw_verifier.identity
         key = self._draw(KEY_BYTES)
         dealt = deal_own(
-            [*map(self._noised, numbers.arrays), np.ones(1, np.int64)],
+            [*map(self._add_noise, numbers.arrays), np.ones(1, np.int64)],
             papers.inputs.circuit.primes,
             deal_seed(key),
         )
@@ -177,7 +177,7 @@ class Joiner:
         file = JoinedFile(SignedConsent(consent, identity.bundle, signature), blobs)
         return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file), _digest_of(numbers)))
 
-    def _noised(self, array: Any) -> Any:
+    def _add_noise(self, array: Any) -> Any:
         if not (deviation := self.work.deviation):
             return array
         noise, asked = [gaussian(deviation, secrets.randbelow) for _ in range(array.size)], self.work.columns[0]
@@ -200,12 +200,12 @@ class Joiner:
             is_paid = self._keyring.has_paper(self.papers.id, "epsilon")
             after = epsilon_of_all(self._epsilons() + ([] if is_paid else [epsilon_milli]))
             if not round(after, 3) <= self.epsilon_budget:
-                said = (
+                text = (
                     f"this average would bring your total privacy loss (epsilon) to {after:.3g}, which exceeds your "
                     "budget"
                 )
                 fix = "do not join, or increase --epsilon-budget"
-                raise errors.BudgetSpent(said, field="epsilon", limit=f"{self.epsilon_budget:g}", fix=fix)
+                raise errors.BudgetSpent(text, field="epsilon", limit=f"{self.epsilon_budget:g}", fix=fix)
             self._keyring.keep_paper(self.papers.id, "epsilon", b"%d" % epsilon_milli)
         finally:
             lock.release()
@@ -220,11 +220,11 @@ class Joiner:
         for mark in _list_marks(numbers):
             for earlier in self._standing(mark):
                 if earlier != self.papers.id:
-                    said = (
+                    text = (
                         f"you already contributed this data to proposal {earlier.hex()[:12]}, and subtracting the two "
                         "results could reveal it"
                     )
-                    raise errors.RevealingPlan(said, field="table", fix=fix)
+                    raise errors.RevealingPlan(text, field="table", fix=fix)
 
     async def keys_when_drawn(self, wait_s: float, waiting: Callable[[], None] = lambda: None) -> str:
         """Wait up to `wait_s` for the job, and release the keys to it. Return its id, or "" if none appeared."""
@@ -236,37 +236,37 @@ class Joiner:
         while not self.papers.has(JOB):
             if now_s() >= until_s:
                 return ""
-            self._require_staying()
+            self._require_active()
             await asyncio.sleep(LOOK_S)
         return self.give_keys()
 
     def give_keys(self) -> str:
         """Release the keys. Raises NotAsProposed for an invalid job or draw, and KeysGiven for a second one."""
-        self._require_staying()
+        self._require_active()
         self.papers.require_open()
         kept = self._kept()
         try:
-            job, job_id, drawn = self._checked(decode(kept.file, JoinedFile).signed.consent)
-        except errors.QuorateError as fault:
-            said, fix = (
-                f"{fault.field}: {fault.message}".removeprefix(": "),
+            job, job_id, drawn = self._verify_job(decode(kept.file, JoinedFile).signed.consent)
+        except errors.QuorateError as error:
+            text, fix = (
+                f"{error.field}: {error.message}".removeprefix(": "),
                 "tell the proposer; your keys were not released",
             )
-            raise errors.NotAsProposed(said, field="job", fix=fix) from None
+            raise errors.NotAsProposed(text, field="job", fix=fix) from None
         require_members(rulebook_in(owner_folder(self._keyring.folder).parent), lambda offer: {}, job, drawn)
         if self._keyring.keep_paper(self.papers.id, "decided", job_id + drawn.agreement) != job_id + drawn.agreement:
-            self._require_staying()
-            said = (
+            self._require_active()
+            text = (
                 "you already released your keys to another job or draw of this proposal, and subtracting two results "
                 "could reveal your data"
             )
-            raise errors.KeysGiven(said, field="job", fix="ask the proposer why there is a second job")
+            raise errors.KeysGiven(text, field="job", fix="ask the proposer why there is a second job")
         self._say(
             "keys", owner_wraps(job, drawn.agreement, self._draw_verifier.identity.node_id, kept.key, drawn.offers)
         )
         return job_id.hex()
 
-    def _checked(self, own: Consent) -> tuple[Job, JobId, Drawn]:
+    def _verify_job(self, own: Consent) -> tuple[Job, JobId, Drawn]:
         file = self.papers.read(JOB, JobFile)
         job, job_id = decode(file.job, Job), JobId(body_digest("job", file.job))
         core, tier = job.core, tier_named("private", ("shares",))
@@ -304,11 +304,11 @@ class Joiner:
     def withdraw(self) -> None:
         """Refuse ever to release the keys, so the shares stay unreadable. Raises KeysGiven if it is too late."""
         if (decided := self._keyring.keep_paper(self.papers.id, "decided", WITHDRAWN)) != WITHDRAWN:
-            said = f"your keys were already released to job {decided.hex()[:12]}, and cannot be taken back"
-            raise errors.KeysGiven(said, field="proposal", fix="ask the proposer to cancel the job")
+            text = f"your keys were already released to job {decided.hex()[:12]}, and cannot be taken back"
+            raise errors.KeysGiven(text, field="proposal", fix="ask the proposer to cancel the job")
         self._say("withdrawn", ())
 
-    def _require_staying(self) -> None:
+    def _require_active(self) -> None:
         if self._keyring.paper(self.papers.id, "decided") == WITHDRAWN:
             raise errors.OwnerWithdrew(
                 "you have withdrawn from this proposal", field="proposal", fix="ask the proposer for a new proposal"

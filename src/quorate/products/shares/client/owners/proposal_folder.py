@@ -65,8 +65,8 @@ def put(folder: Path, name: str, data: bytes) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         with open_replacement(folder / name) as file:
             file.write(data)
-    except OSError as fault:
-        raise UnreadableFile(f"{folder}: {fault.strerror}", field="proposal", fix="use a writable directory") from None
+    except OSError as error:
+        raise UnreadableFile(f"{folder}: {error.strerror}", field="proposal", fix="use a writable directory") from None
 
 
 class ProposalFolder:
@@ -87,8 +87,8 @@ class ProposalFolder:
             if value_digest(self.sheet) != self.proposal.sheet:
                 raise BadCommitment("the columns of the proposal differ from those that were signed")
             self.inputs = OwnedInputs(self.proposal)
-        except QuorateError as fault:
-            raise BadProposal(fault.message, field="proposal", fix="ask the proposer for a new proposal") from None
+        except QuorateError as error:
+            raise BadProposal(error.message, field="proposal", fix="ask the proposer for a new proposal") from None
         self.id = self.inputs.id
         self.names = [owner.name for owner in self.proposal.owners]
 

@@ -62,7 +62,7 @@ class ProposedWork:
         self.shapes = [plan.inputs[own[0]].shape for own in self.own]
         self.others = [at for at, one in enumerate(self.proposal.owners) if one.account != self.proposal.proposer]
         self.is_average = self.shapes[0][:-1] == (1,) and plan == sum_plan(len(self.own), plan.inputs[0])
-        self.sums = self._of_average() if self.is_average else self._of_study()
+        self.sums = self._check_average() if self.is_average else self._check_study()
 
     @property
     def least_others(self) -> int:
@@ -75,17 +75,17 @@ class ProposedWork:
         epsilon_milli = self.sheet.epsilon_milli
         return epsilon_milli and own_deviation(self.sheet.clip, epsilon_milli, self.least_others)
 
-    def _of_average(self) -> frozenset[Term]:
+    def _check_average(self) -> frozenset[Term]:
         sheet = self.sheet
         _require(len(set(sheet.columns)) == 1 and not sheet.key, "the owners of this average have different units")
         _require(bool(sheet.clip) or not sheet.epsilon_milli, "the proposal adds noise, but does not clip the vectors")
         if self.least_others < 2:
-            said = (
+            text = (
                 "the proposer could subtract its own vector from the result, and learn the vector of the only other "
                 "owner"
             )
             raise RevealingPlan(
-                said,
+                text,
                 field="least",
                 limit="at least 2 owners besides the proposer",
                 fix="increase --least, or add owners",
@@ -98,7 +98,7 @@ class ProposedWork:
             )
         return frozenset()
 
-    def _of_study(self) -> frozenset[Term]:
+    def _check_study(self) -> frozenset[Term]:
         plan, sheet = self.papers.inputs.plan, self.sheet
         _require(self.proposal.least == len(self.own), "only an average can continue without one of its owners")
         _require(not (sheet.clip or sheet.epsilon_milli), "only an average can have clipping and noise")
@@ -116,15 +116,15 @@ class ProposedWork:
         for position in self.others:
             count, rows = sum(not set(term).isdisjoint(self.own[position]) for term in sums), self.shapes[position][0]
             if rows < (least := max(ROWS_MIN, ROWS_PER_SUM * count)):
-                said = f"{count} sums over only {rows} rows of {self.papers.names[position]} would reveal those rows"
-                raise RevealingPlan(said, field="plan", limit=f"at least {least} rows", fix="use more rows")
+                text = f"{count} sums over only {rows} rows of {self.papers.names[position]} would reveal those rows"
+                raise RevealingPlan(text, field="plan", limit=f"at least {least} rows", fix="use more rows")
         return sums
 
     def reading(self, position: int | None) -> ProposalReading:
         """Describe the proposal for the owner at `position`. With None, describe only what applies to all."""
         proposal, name = self.proposal, self.papers.id.hex()[:ID_DIGITS]
         own = self.papers.position(proposal.proposer)
-        proposer = f"key {proposal.proposer.hex()[:16]}" if own is None else self._who(own)
+        proposer = f"key {proposal.proposer.hex()[:16]}" if own is None else self._name_owner(own)
         until = datetime.fromtimestamp(min(proposal.expires_ms // 1000, 2**37), UTC)
         others = "; ".join(self._gives(at) for at in range(len(self.own)) if at != position)
         lines = {
@@ -138,13 +138,13 @@ class ProposedWork:
         }
         return ProposalReading(name, {subject: text for subject, text in lines.items() if text})
 
-    def _who(self, position: int) -> str:
+    def _name_owner(self, position: int) -> str:
         owner = self.proposal.owners[position]
         return f"{owner.name} (key {owner.account.hex()[:16]})"
 
     def _gives(self, position: int) -> str:
         names = ", ".join(self.columns[at].name for at in self.own[position])
-        return self._who(position) + ("" if self.is_average else f" gives {names}")
+        return self._name_owner(position) + ("" if self.is_average else f" gives {names}")
 
     def _yours(self, position: int) -> str:
         columns = [self.columns[at] for at in self.own[position]]
@@ -212,6 +212,6 @@ class ProposedWork:
         )
 
 
-def _require(holds: bool, fault: str) -> None:
+def _require(holds: bool, reason: str) -> None:
     if not holds:
-        raise BadProposal(fault, field="proposal", fix="ask the proposer for a new proposal")
+        raise BadProposal(reason, field="proposal", fix="ask the proposer for a new proposal")

@@ -177,8 +177,8 @@ def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
             field="with",
             fix="list the owners, such as --with a,b,c",
         )
-    if not 1 <= whole_number(terms.size, "size", AMOUNT_MAX) <= (most := AVERAGED_MAX // len(names)):
-        limit, fix = f"1 to {most:,} for {len(names)} owners", "split a longer vector across several proposals"
+    if not 1 <= whole_number(terms.size, "size", AMOUNT_MAX) <= (size_max := AVERAGED_MAX // len(names)):
+        limit, fix = f"1 to {size_max:,} for {len(names)} owners", "split a longer vector across several proposals"
         raise InvalidField(f"vectors of {terms.size:,} numbers cannot be averaged", field="size", limit=limit, fix=fix)
     if (terms.range is None) == (terms.clip is None):
         raise InvalidField(
@@ -259,7 +259,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
             fix="pass a value within the limit, or omit --hours",
         )
     require_closed(check(proposed.plan))
-    accounts = await _accounts(client, list(proposed.columns), terms.owners)
+    accounts = await _find_accounts(client, list(proposed.columns), terms.owners)
     columns = tuple(one for own in proposed.columns.values() for one in own)
     sheet = ProposalSheet(tools.draw(KEY_BYTES), columns, *proposed[3:])
     proposal = OwnersProposal(
@@ -267,7 +267,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
         proposer=client.parties.requester,
         owners=tuple(DataOwner(name, accounts[name], len(own) + 1) for name, own in proposed.columns.items()),
         least=len(accounts) if terms.least is None else terms.least,
-        operators=await _operators(client, proposed.plan, terms.operators),
+        operators=await _pick_operators(client, proposed.plan, terms.operators),
         plan=encode(proposed.plan),
         sheet=value_digest(sheet),
         expires_ms=Millis(now_ms() + int(terms.hours * 3_600_000)),
@@ -281,7 +281,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
     return work
 
 
-async def _accounts(client: Client, names: list[str], others: dict[str, str]) -> dict[str, NodeId]:
+async def _find_accounts(client: Client, names: list[str], others: dict[str, str]) -> dict[str, NodeId]:
     """Return each owner's account id by name. The one owner that is missing from `others` is the proposer."""
     own = [name for name in names if name not in others]
     if others.keys() - set(names) or len(own) > 1:
@@ -303,7 +303,7 @@ async def _accounts(client: Client, names: list[str], others: dict[str, str]) ->
     return found
 
 
-async def _operators(client: Client, plan: Plan, named: str | Sequence[str] | None) -> tuple[str, ...]:
+async def _pick_operators(client: Client, plan: Plan, named: str | Sequence[str] | None) -> tuple[str, ...]:
     """Choose exactly three operators. Owners must know them before they sign, and a draw from a longer list would add
     nothing, because the proposer would choose that list."""
     chosen = operators_named(named or ())
