@@ -1,4 +1,4 @@
-"""Checks and saves the posts on jobs. A post is on disk before it is answered."""
+"""Validates and stores the posts on jobs. A post is on disk before the response is sent."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class PostBook:
                 fix="set your clock",
             )
         for job, sender in zip(post.jobs, senders, strict=True):
-            # Colleagues must not take the room that the sender needs for a share.
+            # Reserve a quarter of the posts for the job's submitter, so that colleagues cannot block its shares.
             most = POSTS_MAX if post.author == sender else POSTS_MAX * 3 // 4
             if len(self._standing(job)) >= most:
                 limit = f"{most} shares, comments and copies"
@@ -86,7 +86,7 @@ class PostBook:
                 )
 
     def _standing(self, job: bytes) -> dict[bytes, SignedPost]:
-        """A share leaves the thread when its grant ends."""
+        """Return the job's posts by digest, without shares whose grant has ended."""
         index = self._rows.load(_THREAD, job) or b""
         keys = (index[start : start + DIGEST_BYTES] for start in range(0, len(index), DIGEST_BYTES))
         posts = {key: unpack(row, SignedPost) for key in keys if (row := self._rows.load(_POST, key))}

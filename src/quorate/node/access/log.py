@@ -1,7 +1,5 @@
-"""The access log: one line for each call of an endpoint, in pages of the node's store.
-
-No answer waits for its line. So a node that is killed loses the lines of its last `SAVE_MS`.
-"""
+"""The access log: one line for each call of an endpoint, stored in pages. Responses do not wait for their line to be
+saved, so a node that is killed loses the lines of its last `SAVE_MS`."""
 
 from __future__ import annotations
 
@@ -21,9 +19,9 @@ KEPT_DAYS = 30
 SAVE_MS = 10_000
 PAGE_LINES = 256
 PAGES_MAX = 40_000
-"""Beyond this, the oldest page goes before its time, so that no caller fills the disk."""
+"""Beyond this many pages, the oldest is removed early, so that no caller can fill the disk."""
 STRANGERS_LINES_MAX = 200
-"""In a minute, for all strangers together. So they cannot push other lines out before their time."""
+"""The limit per minute for all anonymous callers together, so that they cannot push other lines out of the log."""
 READ_PAGES_MAX = 16
 _KIND = "access_log"
 _COUNT = ("access_pages", b"count")
@@ -46,7 +44,7 @@ class AccessLog:
         if caller.via == "stranger" and self._count_stranger(now_ms // 60_000) > STRANGERS_LINES_MAX:
             return
         if self._lines and self._lines[0][1] // HOUR_MS != now_ms // HOUR_MS:
-            self._turn_page()  # a page is kept as long as its newest line
+            self._turn_page()  # one hour per page, because a page expires with its newest line
         self._lines.append((caller.space, now_ms, caller.tenant, caller.name, caller.via, endpoint, about, outcome))
         if len(self._lines) == PAGE_LINES:
             self._turn_page()
@@ -77,7 +75,7 @@ class AccessLog:
         self._page, self._lines, self._put_lines = self._page + 1, [], 0
 
     def read(self, caller: Caller, limit: int, before: int) -> AccessPage:
-        """The caller's lines before a place, or the newest ones. It reads a few pages at most."""
+        """Return the caller's lines before the position `before`, or the newest if it is 0. Read only a few pages."""
         end = self._page * PAGE_LINES + len(self._lines)
         place, found = min(before or end, end), list[AccessLine]()
         for _ in range(READ_PAGES_MAX):

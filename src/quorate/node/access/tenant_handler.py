@@ -1,4 +1,5 @@
-"""The handler of tenants and sessions. After each wait it reads the tenant again, because it may have changed."""
+"""The API handler of tenants and sessions. It reloads a tenant after each await, because the tenant may have
+changed."""
 
 from __future__ import annotations
 
@@ -39,14 +40,12 @@ from quorate.node.node import Node
 from quorate.node.roles.requester.role import Requester
 
 _DONE = "keys_ended", b"number"
-"""The row with the number of the last replacement that was handled. It is saved together with what that has ended."""
+"""The row with the number of the last key replacement that was handled. It is saved together with the revocations."""
 
 
 class TenantPool:
-    """The pool of a tenant: an account on the ledger that pays each newcomer the same amount.
-
-    So the ledger shows to which tenant a key belongs, but not who has invited it. The pool's key follows from the
-    node's."""
+    """A tenant's account on the ledger, which pays each new user the same amount. The ledger therefore shows to which
+    tenant a key belongs, but not who invited it. The pool's key is derived from the node's key."""
 
     def __init__(self, node: Node, ledger: LedgerClient, space: bytes) -> None:
         self._node = node
@@ -64,7 +63,7 @@ class TenantPool:
         return (await self._ledger_client.holdings(self.account)).balance_micro
 
     async def pay(self, to: NodeId, amount_micro: int, expires_ms: int, nonce: bytes) -> None:
-        """The same arguments again move nothing."""
+        """Transfer credits from the pool. A repeated call with the same arguments has no effect."""
         network = self._node.network
         move = TransferCredits(network, to, MicroCredits(amount_micro), Millis(expires_ms), nonce)
         await self._ledger_client.move(signed_order(self._keys, network, move, self._node.ports.entropy.draw))
@@ -143,7 +142,7 @@ class TenantHandler:
         return await self._save(replace(self._registry.named(caller, name), paused=False))
 
     async def remove(self, caller: Caller, name: str, refund: NodeId | None) -> None:
-        """Access ends first, also if the ledger is away. The tenant stays in the list until its pool is empty."""
+        """Remove a tenant. Access ends first, even without the ledger; it stays listed until its pool is emptied."""
         _require_above_tenants(caller)
         if refund:
             caller.require(Scope.OWNER, "choose who receives the credits left in the tenant's pool")
@@ -201,7 +200,7 @@ class TenantHandler:
 
     async def join(self, order: JoinTenant) -> SessionView:
         account, check = self._signer(order.proof), rules.invitation_check(order.secret)
-        self._joined(check, account)  # only somebody who is invited reaches the ledger
+        self._joined(check, account)  # check the invitation before anything is sent to the ledger
         if order.registration.signer != account:
             raise InvalidField(
                 "the registration is signed by a different key than the one that is joining",
@@ -256,8 +255,8 @@ def _require_above_tenants(caller: Caller) -> None:
 
 
 def follow_replacements(node: Node, registry: Registry, grants: GrantBook | None) -> None:
-    """Revokes whatever the former keys of an account have begun: sessions, tokens, invitations and grants. The node
-    hears the ledger before it has an API, so this catches up first."""
+    """Revoke an account's sessions, tokens, invitations and grants whenever its keys are replaced. First handle the
+    replacements that the node received before its API started."""
     rows = node.expiry_index.rows
 
     def end(event: KeysReplaced) -> None:

@@ -1,7 +1,5 @@
-"""The registry of tenants and tokens. It saves them, and keeps the `Authenticator` up to date.
-
-A change holds at once, so that two questions cannot both pass a check. It is on disk before it is answered.
-"""
+"""The registry of tenants and tokens. It stores them, and keeps the `Authenticator` up to date. A change applies at
+once, so that two concurrent requests cannot both pass a check. It is on disk before the response is sent."""
 
 from __future__ import annotations
 
@@ -25,9 +23,9 @@ from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
 
 TOKENS_MAX = 256
-"""For each tenant."""
+"""The limit for each tenant."""
 SESSIONS_MAX = 64
-"""For each key. One more ends the oldest."""
+"""The limit for each key. A further session ends the oldest."""
 _HOLDER = "ticket_holder"
 
 
@@ -48,7 +46,8 @@ class Registry:
             self._distrust()
 
     def _distrust(self) -> None:
-        """A backup does not know what was taken away after it. The mark goes in the same save as these changes."""
+        """Revoke all tokens and invitations and pause all tenants, because a restored backup lacks later
+        revocations."""
         self.end_tokens(lambda token: True)
         for tenant in list(self.gate.tenants.values()):
             self.put(replace(tenant, invitations=(), paused=True))
@@ -58,7 +57,7 @@ class Registry:
         return self._node.ports.clock.now_ms()
 
     async def saved(self) -> None:
-        """Returns when all changes and the access log are on disk."""
+        """Return once all changes and the access log are on disk."""
         await in_turn(self._node.put, self.gate.log.save)
 
     # Tenants
@@ -74,11 +73,11 @@ class Registry:
         raise UnknownAccess("this node has no such tenant", field="tenant", fix="use a name from quorate tenant list")
 
     def tenant_of(self, account: NodeId) -> Tenant | None:
-        """The only tenant that this key has ever joined."""
+        """Return the tenant that this key has joined, if any. A key can only ever join one."""
         return self.gate.tenants.get(self._spaces.get(account, b""))
 
     def put(self, tenant: Tenant) -> None:
-        """Whoever has another role now loses their sessions and the tokens that they have made."""
+        """Store a tenant. Users whose role has changed lose their sessions and the tokens that they created."""
         before = self.gate.tenants.get(tenant.space, tenant).people
         self._learn(tenant)
         self._rows.put("tenant", tenant.space, pack(tenant))
@@ -113,7 +112,7 @@ class Registry:
         return SessionView(bearer.text, now_ms + SESSION_MS, caller.tenant, role)
 
     def end_all_of(self, account: NodeId) -> None:
-        """Ends the sessions of an account, and the tokens and invitations that it has made. Its role stays."""
+        """Revoke the sessions of an account, and the tokens and invitations that it created. It keeps its role."""
         self.gate.end(lambda known: known.caller.account == account)
         self.end_tokens(lambda token: token.maker == account.hex())
         if tenant := self.tenant_of(account):
@@ -123,7 +122,7 @@ class Registry:
         return self._rows.load(_HOLDER, account) is not None
 
     async def add_holder(self, account: NodeId) -> None:
-        """The key of a ticket may sign in for as long as the node keeps a job."""
+        """Let the key that redeemed a ticket sign in for a year, which is as long as the node keeps a job."""
         self._rows.put(_HOLDER, account, b"1")
         self._node.expiry_index.use([(_HOLDER, account)], YEAR_DAYS)
         await self.saved()
@@ -135,7 +134,7 @@ class Registry:
         return sorted(map(self._view, valid), key=lambda view: (view.tenant, view.name))
 
     async def new_token(self, caller: Caller, order: TokenOrder) -> NewToken:
-        if caller.via == "token":  # it could outlive its own expiry
+        if caller.via == "token":  # a token could otherwise extend its own lifetime
             raise NotAllowed(
                 "an API token cannot be used to create other tokens",
                 field="caller",
@@ -170,7 +169,7 @@ class Registry:
         return NewToken(token.id, token.name, self._view(token).tenant, scopes, expires_ms, bearer.text)
 
     async def revoke(self, caller: Caller, name: str) -> TokenView:
-        """`name` is an id, or the name of only one token. An id comes first, because anybody may use it as a name."""
+        """Revoke the token with this id or unique name. Ids take precedence, because a name can imitate an id."""
         views = self.tokens(caller)
         found = [view for view in views if view.id == name] or [view for view in views if view.name == name]
         if len(found) != 1:
@@ -182,7 +181,7 @@ class Registry:
         return found[0]
 
     def end_tokens(self, is_meant: Callable[[SavedToken], bool]) -> None:
-        """The invitations that a token has made end with it."""
+        """Revoke the tokens that match `is_meant`, and the invitations that they created."""
         ended = [token.id for token in self._tokens.values() if is_meant(token)]
         self.gate.end(lambda known: known.caller.credential in ended)
         for name in ended:

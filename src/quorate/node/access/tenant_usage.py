@@ -1,7 +1,5 @@
-"""The usage of tenants: which blobs and contracts each may name, and how much of its quotas it uses.
-
-These are side rows. They are written before the work that they count, so they reach the disk with it at the latest.
-"""
+"""Tracks which blobs and contracts each tenant (`space`) may refer to, and how much of its quotas it uses. Each row is
+written before the work that it counts, so it reaches the disk no later than that work."""
 
 from __future__ import annotations
 
@@ -50,7 +48,7 @@ class TenantUsage:
         requester.is_of_tenant = lambda job: any(job in jobs for jobs in self._unsettled.values())
         requester.copies.name_tenant = self._name_tenant
 
-    # Whose
+    # Ownership
 
     def _name_tenant(self, signer: NodeId) -> str:
         return next((tenant.name for tenant in self._gate.tenants.values() if signer in tenant.people), "")
@@ -83,7 +81,7 @@ class TenantUsage:
     def add_contract(self, space: bytes, contract: bytes) -> None:
         self._rows.put(_CONTRACT, space + contract, b"")
 
-    # How much
+    # Quotas
 
     def used(self, space: bytes) -> QuotaUse:
         jobs_open = held_micro = 0
@@ -100,14 +98,14 @@ class TenantUsage:
         return QuotaUse(jobs_open, spend_micro, today.sent_bytes, self._gate.streams[space])
 
     def forget_holders(self) -> None:
-        """Only the next request of a space closes its settled jobs, and the holder of a ticket seldom asks again."""
+        """Close the settled jobs of ticket holders, who seldom send the further request that would otherwise do so."""
         for space in self._unsettled.keys() - self._gate.tenants.keys():
             self.used(space)
             if not self._unsettled[space]:
                 del self._unsettled[space]
 
     def _close(self, space: bytes, job: bytes) -> None:
-        """The job is settled, or the node has refused it."""
+        """Stop counting a job that was settled or refused, and add its cost to today's spending."""
         del self._unsettled[space][job]
         self._rows.put(_JOB, space + job, None)
         state = self._requester.history.get(job)
@@ -115,7 +113,7 @@ class TenantUsage:
             self._count(space, paid_micro=settled.paid_micro + self._fees_micro(state.value, state.terms))
 
     def price_micro(self, job: Job) -> int:
-        """The most that the job can cost at the present offers. Its budget, if no offer fits."""
+        """Return the most that the job can cost at the current offers, or its budget if no offer fits."""
         if job.core.disputes:
             return job.core.budget_micro
         panel = self._requester.contracts.panel_prices(job.core.call.contract) if job.core.call else None
@@ -129,8 +127,8 @@ class TenantUsage:
 
     @contextlib.contextmanager
     def taking(self, space: bytes, size_bytes: int, prices: Mapping[bytes, int]) -> Iterator[None]:
-        """Counts bytes and jobs before the node takes them, so that two requests cannot get the same room. Raises
-        QuotaReached, and then counts nothing. Jobs that come again are free."""
+        """Count bytes and jobs before the node accepts them, so that two requests cannot use the same quota. Raise
+        QuotaReached, counting nothing, if they do not fit. Resubmitted jobs are not counted again."""
         used = self.used(space)
         unsettled = self._unsettled[space]
         knows = self._requester.jobs.knows

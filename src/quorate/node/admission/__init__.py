@@ -1,1 +1,1 @@
-"""Admission: how a machine gets into a network and stays in it. The other side is `node/roles/authority/`."""
+"""Admission: how a machine joins a network and renews its certificate. `node/roles/authority/` is the server side."""

@@ -1,4 +1,4 @@
-"""Keeps the certificate of a process in date. The identity signs the request, so it works after the expiry too."""
+"""Renews the TLS certificate of a process. The identity key signs the request, so renewal also works after expiry."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ from quorate.node.node import Node
 log = logging.getLogger("quorate.node")
 
 LEFT_MS_MIN = 2 * CERTIFICATE_MS // 3
-"""Renewal begins with 20 days left, so all desks may be away for so long."""
+"""Renewal begins with 20 days left, so all admission endpoints can be down for that long."""
 LOOK_S = 60
-"""The date is read again and again, because one long sleep would not count the time in which the machine sleeps."""
+"""How often the expiry is checked. One long sleep would not count the time in which the machine is suspended."""
 SETTLE_S = 5
-"""Peers get this long to trust a new authority, before this node shows them a certificate of it."""
+"""How long peers get to trust a new authority, before this node presents a certificate from it."""
 START_WAIT_MS = 40_000
 START_PAUSE_S = 0.25
 
 
 class Certificates(NamedTuple):
-    """The TLS certificates of a process. `keep` saves a new certificate where the transport reads it. An empty
-    `certificate_pem` stands for one that is lost."""
+    """The TLS certificate and key of a process. `keep` saves a new certificate where the transport reads it.
+    `certificate_pem` is empty if the certificate was lost."""
 
     certificate_pem: bytes
     key: TlsKey
@@ -54,7 +54,8 @@ class Renewal:
         self._now = node.ports.clock.now_ms
 
     async def before_start(self) -> None:
-        """Gets a certificate if the present one is of no use. The authority may be starting too, so this waits."""
+        """Get a new certificate if the current one is unusable. Retry for a while: the authority may be starting
+        too."""
         trusted, until = self._trusted, self._node.now() + START_WAIT_MS
         trusted.follow()
         if self._certificates.certificate_pem:
@@ -84,7 +85,7 @@ class Renewal:
             await self._renew()
 
     async def keep_up(self) -> None:
-        """Runs as long as the node is a member. A failure is logged, and the next look tries again."""
+        """Renew the certificate when needed, while the node is a member. Failures are logged and retried."""
         trusted, pause_s = self._trusted, 1  # short at first, because the authority may be starting too
         self._node.spawn(trusted.keep_following())
         self._node.spawn(trusted.keep_asking())

@@ -1,17 +1,15 @@
-"""Calls the authority's admission endpoint: one TLS 1.3 connection, one question, one answer, each after four bytes
-with its length.
+"""The client of an admission endpoint: one TLS 1.3 connection carries one request and one response, each after a
+four-byte length. The endpoint presents the authority's own certificate, and the handshake proves that it has the key.
+The client compares this certificate's hash before it sends anything. It follows no chain, so a member's certificate is
+not accepted.
 
-The admission endpoint shows the authority's own certificate, and the handshake proves that it has the key. The caller
-compares the hash of this certificate before it sends a byte. It follows no chain, so a member's certificate is of no
-use here.
+The key exchange of TLS may be classical, so both sides also encrypt with X-Wing keys that last for one connection:
 
-The key exchange of TLS may be classical. So both sides also encrypt for X-Wing keys that last for one connection:
+    endpoint -> client   its public key
+    client -> endpoint   the client's public key and the request, encrypted
+    endpoint -> client   the response, encrypted
 
-    endpoint -> caller   its public key
-    caller -> endpoint   the caller's public key and the question, encrypted
-    endpoint -> caller   the answer, encrypted
-
-They agree on this by ALPN, which the handshake authenticates. Only releases before protocol 12 lack it.
+They negotiate this by ALPN, which the handshake authenticates. Only releases before protocol 12 lack it.
 """
 
 from __future__ import annotations
@@ -32,10 +30,9 @@ from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.sockets.https_proxy import Proxy, connect, connect_either, find_proxy
 
 AskAuthority: TypeAlias = Callable[[bytes], Awaitable[bytes]]
-"""Takes a question to the admission endpoint, and returns its answer. Raises WorldError if the question may be asked
-again."""
+"""Sends a request to the admission endpoint and returns its response. Raises WorldError if a retry may succeed."""
 CallDesk: TypeAlias = Callable[[str, bytes | None, bytes], Awaitable[bytes]]
-"""Like `call_authority`."""
+"""A function with the signature of `call_authority`."""
 
 HYBRID_ALPN = "quorate-admission-xwing"
 QUESTION_INFO = b"quorate admission question"
@@ -43,7 +40,7 @@ ANSWER_INFO = b"quorate admission answer"
 CONNECT_S = 15
 ANSWER_S = 60
 PAUSES_S = (0.2, 1, 3)
-"""Before each further attempt, if the admission endpoint has hung up. It does that when it has too many callers."""
+"""The pauses between retries after the endpoint has closed the connection, which it does when it is overloaded."""
 _LENGTH_BYTES = 4
 _T = TypeVar("_T")
 _Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -63,8 +60,8 @@ async def read_framed(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
 
 
 async def call_authority(address: str, fingerprint: bytes | None, question: bytes) -> bytes:
-    """Raises WrongNetwork if somebody else answers at `address`, and NoNetwork if nobody does. Without a
-    `fingerprint` anybody may answer: the question must hold no secret, and the answer needs a signature."""
+    """Send a request and return the response. Raise WrongNetwork for a wrong certificate, NoNetwork for no response.
+    Without a `fingerprint`, any server is accepted: send no secret, and require a signature on the response."""
     try:
         for pause_s in PAUSES_S:
             try:
@@ -80,8 +77,8 @@ async def call_authority(address: str, fingerprint: bytes | None, question: byte
 
 
 async def first_answer(calls: Iterable[Awaitable[_T]]) -> _T:
-    """Asks all desks at once, so that none can hold the caller up. If all fail, a removal is told first, and
-    then silence, because that desk may still come."""
+    """Run all `calls` concurrently, so that a slow endpoint delays nothing, and return the first success. If all fail,
+    prefer to raise NotAMember, and then NoNetwork, because an unreachable endpoint may come back."""
     tasks, faults = [asyncio.ensure_future(call) for call in calls], list[QuorateError]()
     try:
         for done in asyncio.as_completed(tasks):
@@ -118,14 +115,14 @@ async def _call_once(address: str, fingerprint: bytes | None, question: bytes) -
 
 
 async def _open_either(endpoint: NodeAddress, fingerprint: bytes | None, proxy: Proxy) -> _Streams:
-    """Try the other way if the first does not lead to the authority: a firewall may accept what it then blocks."""
+    """Connect directly or by proxy, and try the other route if TLS fails: a firewall may accept, then block."""
     connection, way = await connect_either(endpoint, proxy, CONNECT_S)
     try:
         return await _open_tls(endpoint, fingerprint, connection)
     except (OSError, WrongNetwork) as fault:
         try:
             return await _open_tls(endpoint, fingerprint, await connect(endpoint, None if way else proxy, CONNECT_S))
-        except NoNetwork:  # It names the proxy, which is the only way left unless another authority has responded.
+        except NoNetwork:  # this error names the proxy; raise it unless another authority has responded
             if not isinstance(fault, WrongNetwork):
                 raise
         except (OSError, QuorateError):
@@ -140,7 +137,7 @@ async def _open_tls(
 ) -> _Streams:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the fingerprint decides
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # the fingerprint is checked below instead
     context.set_alpn_protocols([HYBRID_ALPN])
     async with asyncio.timeout(CONNECT_S):
         if connection:

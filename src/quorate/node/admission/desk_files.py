@@ -1,4 +1,5 @@
-"""The files in which a process keeps the governors' desks. They are read before its store, and without it."""
+"""The files in which a process saves the governors' admission endpoints (`Desks`). They can be read without its
+store."""
 
 from __future__ import annotations
 
@@ -10,9 +11,9 @@ from quorate.model.networks.desks import Desks
 from quorate.model.serialization.codec import decode, encode
 
 DESKS = "desks.cbor"
-"""It exists from protocol 10 on."""
+"""This file exists from protocol 10 on."""
 ROOTS = "authorities.pem"
-"""The authorities that TLS trusts. Without it, that is the home's `authority.pem` alone."""
+"""The certificate authorities that TLS trusts. Without this file, only the home's `authority.pem` is trusted."""
 
 
 def load_desks(folder: Path) -> Desks | None:

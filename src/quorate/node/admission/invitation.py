@@ -1,4 +1,4 @@
-"""The line that a newcomer pastes: ADDRESS/HASH/SECRET."""
+"""The invitation that a joining machine's user pastes: ADDRESS/HASH/SECRET."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ _HOSTS = (
     r"(?<![\w.-])(\d[\d.]{0,14}\n[\d.]+)\Z",
     r"((?:[\w.-]|(?<=\w-)\n|\n(?=[.-]))*)\Z",
 )
-"""A word before a line break may be the start of the host, or the end of a sentence. It belongs to the host inside
-brackets, behind the command, in a number, and at a hyphen."""
+"""Patterns for the host in pasted text that may be wrapped. A word before a line break counts as part of the host only
+inside brackets, after the join command, in a numeric address, and at a hyphen or dot."""
 
 
 @dataclass(frozen=True)
 class Invitation:
-    """`address` is the authority's admission endpoint, and `fingerprint` the SHA-256 of its certificate. Without a
-    `secret`, the newcomer has to solve the network's puzzle. Only `str` shows the secret."""
+    """An invitation. `address` is the admission endpoint, and `fingerprint` is the SHA-256 of its certificate. Without
+    a `secret`, joining needs a proof of work. `str` shows the secret, and `repr` does not."""
 
     address: str
     fingerprint: bytes
@@ -42,7 +42,7 @@ class Invitation:
 
     @classmethod
     def parse(cls, line: str) -> Invitation:
-        """Finds the invitation in a pasted text. Raises a UserError, which does not quote the secret."""
+        """Find the invitation in a pasted text, or raise a UserError that does not quote the secret."""
         text, invitations = unquoted(line), set()
         for found in islice(_FROM_PORT.finditer(text), _LINES_MAX):
             port, fingerprint, secret = ("".join(part.split()) for part in found.groups(""))

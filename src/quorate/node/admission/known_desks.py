@@ -1,4 +1,4 @@
-"""The governors' certificates and addresses as one node knows them, and how it asks a desk for them."""
+"""The governors' certificates and admission endpoints (`Desks`) as one node knows them, and the request for them."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from quorate.node.node import Node
 
 
 class KnownDesks:
-    """A part of a node. `saved` counts until the node has heard as much of the ledger: a newcomer knows only the
-    genesis. It also has the founders' desks for as long as the ledger lacks them."""
+    """A node's list of admission endpoints. `saved` is used until the node has caught up with it on the ledger, because
+    a new member knows only the genesis. It also supplies the founders' endpoints while the ledger lacks them."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -52,7 +52,7 @@ def signed_answer(request: DesksRequest, desks: Desks, connect: tuple[str, ...],
 
 
 async def ask_for_desks(ask: AskAuthority, network: Digest, identity: Identity, now_ms: Millis) -> DesksAnswer:
-    """The caller decides whether it believes the node that has signed."""
+    """Fetch the admission endpoints and verify their signature. The caller must decide whether to trust the signer."""
     if read_answer(await ask(b""), DeskTerms).version < Desks.first_protocol:
         raise no_desks_yet()
     request = DesksRequest(network=network, bundle=identity.bundle, now_ms=now_ms)

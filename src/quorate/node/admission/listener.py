@@ -1,5 +1,4 @@
-"""The socket of the authority's admission endpoint; `client.py` is its other end. Anybody may connect, so everything
-has a bound."""
+"""The server of the admission endpoint; `client.py` is the client. Anyone may connect, so every resource is limited."""
 
 from __future__ import annotations
 
@@ -28,11 +27,11 @@ from quorate.node.admission.client import (
 from quorate.node.admission.shared_port import SharedPort
 
 ACCEPT_PAUSE_S = 0.005
-"""Handshakes run on the node's event loop. With this pause, a flood leaves most of its time to jobs."""
+"""The pause between accepts. Handshakes run on the node's event loop, so a flood would otherwise starve its jobs."""
 
 
 class AdmissionLimits(NamedTuple):
-    """`question_s` is the time for the handshake and the whole question."""
+    """The limits of the endpoint. `question_s` is the timeout for the handshake and the whole request."""
 
     connections: int = 128
     question_s: float = 15
@@ -42,7 +41,8 @@ USUAL_BOUNDS = AdmissionLimits()
 
 
 class AdmissionListener:
-    """Takes the port when it is made, and raises PortTaken. `home` has the authority's certificate and key."""
+    """The server. Its constructor binds the port, or raises PortTaken. `home` has the authority's certificate and
+    key."""
 
     def __init__(
         self,
@@ -63,10 +63,10 @@ class AdmissionListener:
         self._socket = _bound(listen)
 
     async def serve(self) -> None:
-        """Answers until it is cancelled."""
+        """Serve requests until cancelled."""
         try:
             while True:
-                with contextlib.suppress(OSError):  # the caller has left, or descriptors are short
+                with contextlib.suppress(OSError):  # the client has left, or file descriptors ran out
                     connection, peer = await asyncio.get_running_loop().sock_accept(self._socket)
                     self._take(connection, _origin(peer[0]))
                 await asyncio.sleep(ACCEPT_PAUSE_S)
@@ -79,8 +79,7 @@ class AdmissionListener:
             await asyncio.gather(*self._callers, return_exceptions=True)
 
     def _take(self, connection: socket.socket, origin: bytes) -> None:
-        """If the admission endpoint is full, the origin with most connections loses its oldest. So idlers lock nobody
-        out."""
+        """Serve a connection. When full, drop the busiest origin's oldest one, so idle clients cannot block others."""
         if len(self._callers) >= self._bounds.connections:
             ((busiest, _),) = Counter(self._callers.values()).most_common(1)
             oldest = next(caller for caller, its_origin in self._callers.items() if its_origin == busiest)
@@ -106,7 +105,7 @@ class AdmissionListener:
                     answer = encrypt_message(caller_key, answer, ANSWER_INFO)
                 if not transport.is_closing():
                     transport.write(framed(answer))
-                    await reader.read(1)  # the caller hangs up when it has everything
+                    await reader.read(1)  # the client disconnects once it has the response
         except (OSError, EOFError, MalformedBytes, BadSeal):
             pass
         finally:
@@ -115,7 +114,7 @@ class AdmissionListener:
 
 
 async def _read_question(reader: asyncio.StreamReader, transport: asyncio.Transport) -> tuple[bytes | None, bytes]:
-    """Return the caller's public key, which an earlier release does not send, and its question."""
+    """Return the client's public key, which earlier releases do not send, and its request."""
     session = None if transport.is_closing() else transport.get_extra_info("ssl_object")
     if session is None:
         raise ConnectionResetError
@@ -129,7 +128,7 @@ async def _read_question(reader: asyncio.StreamReader, transport: asyncio.Transp
 
 
 def _origin(host: str) -> bytes:
-    """Whoever has one IPv6 address usually has all that share its first 64 bits."""
+    """Return the IPv4 address, or the /64 prefix of an IPv6 address, because one party usually has the whole prefix."""
     if "." in host:
         return host.encode()
     return socket.inet_pton(socket.AF_INET6, host.partition("%")[0])[:8]

@@ -1,4 +1,4 @@
-"""The newcomer's side of an admission: from an invitation and its own keys to the authority's welcome."""
+"""The joining machine's side of an admission: from an invitation and its own keys to the authority's `Welcome`."""
 
 from __future__ import annotations
 
@@ -32,21 +32,22 @@ from quorate.node.admission.requests import (
 from quorate.sockets.https_proxy import connect, find_proxy
 
 TRIES_AT_ONCE = 20_000
-"""After so many tries of the puzzle, Ctrl-C gets its turn."""
+"""The proof of work yields to the event loop after this many tries, so that Ctrl-C works."""
 
 
 async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
-    """Returns when the ledger has registered the newcomer. Writes no file.
+    """Join the network, and return once the ledger has registered the new member. This writes no file.
 
-    Save the keys first. After a WorldError or an interruption the newcomer may be a member without knowing it. It gets
-    its welcome if it asks again with the same keys, even if the invitation is used up or has expired by then."""
+    Save the keys first: after a WorldError or an interruption, the registration may still have succeeded. A retry with
+    the same keys then gets the `Welcome`, even if the invitation is used up or has expired.
+    """
     await _require_way_for_traffic(invitation)
     ask = partial(call_authority, invitation.address, invitation.fingerprint)
     return await join_through(ask, invitation, newcomer, lambda: Millis(time.time_ns() // 1_000_000))
 
 
 async def _require_way_for_traffic(invitation: Invitation) -> None:
-    """Keep the invitation unspent if only a proxy reaches a network whose members connect to each other directly."""
+    """Fail before the invitation is used, if the network has no hubs and can be reached only through a proxy."""
     endpoint = parse_endpoint(invitation.address, "desk")
     proxy = find_proxy(endpoint.host)
     if proxy is None or (await request_terms(invitation)).hubs:
@@ -59,14 +60,14 @@ async def _require_way_for_traffic(invitation: Invitation) -> None:
 
 
 async def request_terms(invitation: Invitation) -> DeskTerms:
-    """Return what the admission endpoint of an invitation tells everybody. The secret is not sent."""
+    """Return the public terms of an invitation's admission endpoint. The secret is not sent."""
     return _read_terms(await call_authority(invitation.address, invitation.fingerprint, b""))
 
 
 async def join_through(
     ask: AskAuthority, invitation: Invitation, newcomer: Newcomer, now: Callable[[], Millis]
 ) -> Welcome:
-    """The same, over any way to the admission endpoint and with any clock."""
+    """Join as `join` does, with the given function to call the admission endpoint and the given clock."""
     check_name(newcomer.name, "name")
     terms = _read_terms(await ask(b""))
     check_clock(now(), terms.now_ms, NEWCOMER_SKEW_MS_MAX)
@@ -94,7 +95,7 @@ async def join_through(
 
 
 def _read_terms(data: bytes) -> DeskTerms:
-    """The version is checked first, because another version may have other fields."""
+    """Decode the terms. The version is checked first, because another version may have other fields."""
     version = entry_in(data, "version")
     if isinstance(version, int):
         require_spoken(version)
