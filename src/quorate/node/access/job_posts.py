@@ -28,8 +28,8 @@ class PostBook:
         self.jobs = jobs
 
     def thread(self, caller: Caller, job: bytes) -> JobThread:
-        standing = tuple(self._standing(job).values())
-        return JobThread(standing, tuple(sorted(self._people(caller))[:COLLEAGUES_MAX]))
+        posts = tuple(self._standing(job).values())
+        return JobThread(posts, tuple(sorted(self._people(caller))[:COLLEAGUES_MAX]))
 
     async def add(self, caller: Caller, signed: SignedPost) -> None:
         post, key = signed.post, value_digest(signed.post)
@@ -42,7 +42,7 @@ class PostBook:
             )
         verify(post.author, signed.bundle, POST_DOMAIN, post.network, key, signed.signature)
         if self._rows.load(_POST, key) is None:
-            self._require_fitting(caller, post)
+            self._validate_post(caller, post)
             self._rows.put(_POST, key, pack(signed))
             for job in post.jobs:
                 self._rows.put(_THREAD, job, b"".join([*self._standing(job), key]))
@@ -50,7 +50,7 @@ class PostBook:
             expiry.use([(_POST, key), *((_THREAD, job) for job in post.jobs)], expiry.usual_days)
         await self._registry.saved()
 
-    def _require_fitting(self, caller: Caller, post: JobPost) -> None:
+    def _validate_post(self, caller: Caller, post: JobPost) -> None:
         senders = [self.jobs.state(JobId(Digest(job))).job.signer for job in post.jobs]
         if post.kind == "share":
             fits = post.subject in self._people(caller) and self._is_granted(post)
@@ -75,9 +75,9 @@ class PostBook:
             )
         for job, sender in zip(post.jobs, senders, strict=True):
             # Reserve a quarter of the posts for the job's submitter, so that colleagues cannot block its shares.
-            most = POSTS_MAX if post.author == sender else POSTS_MAX * 3 // 4
-            if len(self._standing(job)) >= most:
-                limit = f"{most} shares, comments and copies"
+            posts_max = POSTS_MAX if post.author == sender else POSTS_MAX * 3 // 4
+            if len(self._standing(job)) >= posts_max:
+                limit = f"{posts_max} shares, comments and copies"
                 raise AboveCap(
                     "this job has too many shares, comments and copies to add another",
                     field="posts",

@@ -44,10 +44,10 @@ class AccessLog:
         if caller.via == "stranger" and self._count_stranger(now_ms // 60_000) > STRANGERS_LINES_MAX:
             return
         if self._lines and self._lines[0][1] // HOUR_MS != now_ms // HOUR_MS:
-            self._turn_page()  # one hour per page, because a page expires with its newest line
+            self._start_new_page()  # one hour per page, because a page expires with its newest line
         self._lines.append((caller.space, now_ms, caller.tenant, caller.name, caller.via, endpoint, about, outcome))
         if len(self._lines) == PAGE_LINES:
-            self._turn_page()
+            self._start_new_page()
         if not self._alarm.is_set:
             self._alarm.set(Millis(self._node.now() + SAVE_MS))
 
@@ -70,27 +70,27 @@ class AccessLog:
         if self._page >= PAGES_MAX:
             self._rows.put(_KIND, (self._page - PAGES_MAX).to_bytes(8), None)
 
-    def _turn_page(self) -> None:
+    def _start_new_page(self) -> None:
         self._put()
         self._page, self._lines, self._put_lines = self._page + 1, [], 0
 
     def read(self, caller: Caller, limit: int, before: int) -> AccessPage:
         """Return the caller's lines before the position `before`, or the newest if it is 0. Read only a few pages."""
         end = self._page * PAGE_LINES + len(self._lines)
-        place, found = min(before or end, end), list[AccessLine]()
+        position, found = min(before or end, end), list[AccessLine]()
         for _ in range(READ_PAGES_MAX):
-            page = (place - 1) // PAGE_LINES
-            lines = self._lines_of(page) if place else []
+            page = (position - 1) // PAGE_LINES
+            lines = self._lines_of(page) if position else []
             first = page * PAGE_LINES
             if not lines:
                 return AccessPage(tuple(found), 0)
-            for at in reversed(range(min(len(lines), place - first))):
+            for at in reversed(range(min(len(lines), position - first))):
                 if caller.shares(lines[at][0]):
                     found.append(AccessLine(*lines[at][1:]))
                 if len(found) == limit:
                     return AccessPage(tuple(found), first + at)
-            place = first
-        return AccessPage(tuple(found), place)
+            position = first
+        return AccessPage(tuple(found), position)
 
     def _lines_of(self, page: int) -> list[_Line]:
         if page == self._page:

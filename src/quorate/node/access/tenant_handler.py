@@ -116,7 +116,7 @@ class TenantHandler:
         return [self._view(tenant) for tenant in self._registry.tenants(caller)]
 
     async def add(self, caller: Caller, order: TenantOrder) -> TenantView:
-        _require_above_tenants(caller)
+        _require_no_tenant(caller)
         self._require_free(caller, order.name)
         space = self._node.ports.entropy.draw(DIGEST_BYTES)
         await self._pool(space).open()
@@ -133,25 +133,25 @@ class TenantHandler:
             )
 
     async def change(self, caller: Caller, order: TenantOrder) -> TenantView:
-        _require_above_tenants(caller)
+        _require_no_tenant(caller)
         tenant = self._registry.named(caller, order.name)
         return await self._save(replace(tenant, quotas=order.quotas, credits_micro=order.credits_micro))
 
     async def resume(self, caller: Caller, name: str) -> TenantView:
-        _require_above_tenants(caller)
+        _require_no_tenant(caller)
         return await self._save(replace(self._registry.named(caller, name), paused=False))
 
     async def remove(self, caller: Caller, name: str, refund: NodeId | None) -> None:
         """Remove a tenant. Access ends first, even without the ledger; it stays listed until its pool is emptied."""
-        _require_above_tenants(caller)
+        _require_no_tenant(caller)
         if refund:
             caller.require(Scope.OWNER, "choose who receives the credits left in the tenant's pool")
         space = self._registry.named(caller, name).space
-        await self._shut(space, removed=False)
+        await self._revoke_access(space, removed=False)
         await self._pool(space).pay_all(refund or self._node.node_id)
-        await self._shut(space, removed=True)
+        await self._revoke_access(space, removed=True)
 
-    async def _shut(self, space: bytes, *, removed: bool) -> None:
+    async def _revoke_access(self, space: bytes, *, removed: bool) -> None:
         self._registry.end_tokens(lambda token: token.space == space)
         tenant = self._gate.tenants[space]
         await self._save(replace(tenant, people=dict.fromkeys(tenant.people), invitations=(), removed=removed))
@@ -193,14 +193,14 @@ class TenantHandler:
             )
         node, address = self._node, self._gate.address
         secret, expires_ms = node.ports.entropy.draw(DIGEST_BYTES), now_ms + order.days * DAY_MS
-        welcome = SavedInvitation(rules.invitation_check(secret), order.role, caller.holder, owed_micro, expires_ms)
-        await self._save(rules.with_invitation(tenant, welcome, now_ms))
+        invitation = SavedInvitation(rules.invitation_check(secret), order.role, caller.holder, owed_micro, expires_ms)
+        await self._save(rules.with_invitation(tenant, invitation, now_ms))
         line = InvitationLine(node.network, node.node_id, secret, address.url, address.authority, address.server_name)
         return TenantInvitation(line.text, tenant.name, order.role, address.url, owed_micro, expires_ms)
 
     async def join(self, order: JoinTenant) -> SessionView:
         account, check = self._signer(order.proof), rules.invitation_check(order.secret)
-        self._joined(check, account)  # check the invitation before anything is sent to the ledger
+        self._accept_invitation(check, account)  # check the invitation before anything is sent to the ledger
         if order.registration.signer != account:
             raise InvalidField(
                 "the registration is signed by a different key than the one that is joining",
@@ -208,16 +208,16 @@ class TenantHandler:
                 fix="sign the registration with the key that is joining",
             )
         await self._ledger_client.register(MoneyOrder(order.registration, order.stamp, order.proof.bundle))
-        tenant, welcome = self._joined(check, account)
+        tenant, invitation = self._accept_invitation(check, account)
         await self._save(tenant)
-        if welcome.owed_micro:
+        if invitation.owed_micro:
             nonce = digest("tenant payment", check)
-            await self._pool(tenant.space).pay(account, welcome.owed_micro, welcome.expires_ms, nonce)
-            tenant, welcome = self._joined(check, account)
-            await self._save(rules.with_invitation(tenant, replace(welcome, owed_micro=0), self._now_ms()))
+            await self._pool(tenant.space).pay(account, invitation.owed_micro, invitation.expires_ms, nonce)
+            tenant, invitation = self._accept_invitation(check, account)
+            await self._save(rules.with_invitation(tenant, replace(invitation, owed_micro=0), self._now_ms()))
         return self._registry.new_session(account)
 
-    def _joined(self, check: bytes, account: NodeId) -> tuple[Tenant, SavedInvitation]:
+    def _accept_invitation(self, check: bytes, account: NodeId) -> tuple[Tenant, SavedInvitation]:
         tenant = next((one for one in self._gate.tenants.values() if one.welcome(check)), None)
         if tenant is None:
             raise rules.no_invitation()
@@ -243,7 +243,7 @@ class TenantHandler:
         return await self._save(rules.with_role(tenant, account, None))
 
 
-def _require_above_tenants(caller: Caller) -> None:
+def _require_no_tenant(caller: Caller) -> None:
     if caller.identities is not None:
         limit = "the owner of the node, or a token of no tenant"
         raise NotAllowed(

@@ -43,9 +43,9 @@ class Registry:
             self._accept(unpack(row, SavedToken))
         self.is_restored = self._rows.load(OLD_ACCESS.kind, OLD_ACCESS.key) is not None
         if self.is_restored:
-            self._distrust()
+            self._revoke_after_restore()
 
-    def _distrust(self) -> None:
+    def _revoke_after_restore(self) -> None:
         """Revoke all tokens and invitations and pause all tenants, because a restored backup lacks later
         revocations."""
         self.end_tokens(lambda token: True)
@@ -173,8 +173,8 @@ class Registry:
         views = self.tokens(caller)
         found = [view for view in views if view.id == name] or [view for view in views if view.name == name]
         if len(found) != 1:
-            said = "several tokens have this name" if found else "this node has no such token"
-            raise UnknownAccess(said, field="token", fix="use an id from quorate token list")
+            message = "several tokens have this name" if found else "this node has no such token"
+            raise UnknownAccess(message, field="token", fix="use an id from quorate token list")
         caller.require_all(self._tokens[found[0].id].scopes, "revoke a token with a scope that you do not have")
         self.end_tokens(lambda token: token.id == found[0].id)
         await self.saved()

@@ -148,13 +148,13 @@ class TenantUsage:
             self._arriving -= Counter(prices.keys())
 
     def _count_for_all_holders(self, size_bytes: int) -> None:
-        if self._today(ALL_HOLDERS).sent_bytes + size_bytes > (most := OF_ALL_TICKETS.upload_day_bytes):
-            said, limit = (
+        if self._today(ALL_HOLDERS).sent_bytes + size_bytes > (quota := OF_ALL_TICKETS.upload_day_bytes):
+            message, limit = (
                 "callers who pay with tickets have used up their shared daily upload quota",
-                f"{most:,} bytes a day (UTC) for all of them",
+                f"{quota:,} bytes a day (UTC) for all of them",
             )
             refusal = QuotaReached(
-                said, field="upload_day_bytes", limit=limit, fix="upload less, or wait until the next day (UTC)"
+                message, field="upload_day_bytes", limit=limit, fix="upload less, or wait until the next day (UTC)"
             )
             raise refusal.after((DAY_MS - self._clock.now_ms() % DAY_MS) // 1000 + 1)
         self._count(ALL_HOLDERS, sent_bytes=size_bytes)

@@ -63,13 +63,13 @@ class Renewal:
             if not trusted.own_issuer:
                 fix = "remove this file; a member gets a new one at its next start"
                 raise WrongNetwork("this node's TLS certificate belongs to another network", field="tls.pem", fix=fix)
-        while not self._is_good():
+        while not self._is_valid():
             try:
                 return await self._renew_after_absence()
-            except NoNetwork as fault:
+            except NoNetwork as error:
                 if self._node.now() >= until:
-                    message = f"this node's TLS certificate must be renewed, but the renewal failed: {fault.message}"
-                    raise NoNetwork(message, field="certificate", fix=fault.fix) from None
+                    message = f"this node's TLS certificate must be renewed, but the renewal failed: {error.message}"
+                    raise NoNetwork(message, field="certificate", fix=error.fix) from None
             await asyncio.sleep(START_PAUSE_S)
         return None
 
@@ -94,23 +94,23 @@ class Renewal:
             trusted.changed.clear()
             left_ms = expiry_of(self._certificates.certificate_pem) - self._now()
             is_orphan = all(one.authority_pem != trusted.own_issuer for one in trusted.issuers)
-            if is_orphan or not self._is_good() or not LEFT_MS_MIN <= left_ms <= CERTIFICATE_MS + DAY_MS:
+            if is_orphan or not self._is_valid() or not LEFT_MS_MIN <= left_ms <= CERTIFICATE_MS + DAY_MS:
                 try:
                     await self._renew()
                     self._node.ports.transport.reload_credentials()
-                except QuorateError as fault:
+                except QuorateError as error:
                     log.warning(
-                        "the TLS certificate expires in %d days and could not be renewed: %s", left_ms // DAY_MS, fault
+                        "the TLS certificate expires in %d days and could not be renewed: %s", left_ms // DAY_MS, error
                     )
-                except Exception as fault:
-                    self._node.fault_log.note(self._node.node_id, fault)
+                except Exception as error:
+                    self._node.fault_log.note(self._node.node_id, error)
             await set_within(trusted.changed, 1000 * pause_s)
             pause_s = min(2 * pause_s, LOOK_S)
             if trusted.changed.is_set():
                 await asyncio.sleep(SETTLE_S)
                 pause_s = 1
 
-    def _is_good(self) -> bool:
+    def _is_valid(self) -> bool:
         try:
             self._check(self._certificates.certificate_pem, self._trusted.own_issuer)
         except BadSignature:
@@ -123,16 +123,16 @@ class Renewal:
     async def _renew(self) -> None:
         identity, key, trusted = self._node.identity, self._certificates.key.public_pem, self._trusted
         request = RenewRequest(network=self._node.network, bundle=identity.bundle, tls_key=key, now_ms=self._now())
-        question = signed_request(request, [identity])
-        desks = [(address, one.authority_pem) for one in trusted.issuers for address in trusted.addresses_of(one)]
-        renewed, issuer = await first_answer([self._ask(address, pem, question) for address, pem in desks])
+        signed = signed_request(request, [identity])
+        endpoints = [(address, one.authority_pem) for one in trusted.issuers for address in trusted.addresses_of(one)]
+        renewed, issuer = await first_answer([self._ask(address, pem, signed) for address, pem in endpoints])
         self._certificates.keep(renewed)
         self._certificates, trusted.own_issuer = self._certificates._replace(certificate_pem=renewed), issuer
         log.info("the TLS certificate was renewed")
 
-    async def _ask(self, address: str, issuer: bytes, question: bytes) -> tuple[bytes, bytes]:
-        answer = await self._trusted.call(address, fingerprint_of(issuer), question)
-        renewed = read_answer(answer, Renewed).certificate_pem
+    async def _ask(self, address: str, issuer: bytes, request: bytes) -> tuple[bytes, bytes]:
+        response = await self._trusted.call(address, fingerprint_of(issuer), request)
+        renewed = read_answer(response, Renewed).certificate_pem
         until_ms = min(expiry_of(renewed), expiry_of(issuer))
         if not is_usual_certificate(renewed, issuer) or until_ms < self._now() + CERTIFICATE_MS - DAY_MS:
             raise BadSignature(

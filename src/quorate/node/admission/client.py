@@ -59,33 +59,33 @@ async def read_framed(reader: asyncio.StreamReader, bytes_max: int) -> bytes:
     return await reader.readexactly(size)
 
 
-async def call_authority(address: str, fingerprint: bytes | None, question: bytes) -> bytes:
+async def call_authority(address: str, fingerprint: bytes | None, request: bytes) -> bytes:
     """Send a request and return the response. Raise WrongNetwork for a wrong certificate, NoNetwork for no response.
     Without a `fingerprint`, any server is accepted: send no secret, and require a signature on the response."""
     try:
         for pause_s in PAUSES_S:
             try:
-                return await _call_once(address, fingerprint, question)
+                return await _call_once(address, fingerprint, request)
             except (EOFError, ConnectionResetError, BrokenPipeError):
                 await asyncio.sleep(pause_s)
-        return await _call_once(address, fingerprint, question)
-    except (OSError, EOFError) as fault:
+        return await _call_once(address, fingerprint, request)
+    except (OSError, EOFError) as error:
         fix = "check that the governor's machine runs (quorate node status) and that this port is open, then try again"
         raise NoNetwork(
-            f"the admission endpoint at {address} did not respond: {_reason(fault)}", field="authority", fix=fix
+            f"the admission endpoint at {address} did not respond: {_reason(error)}", field="authority", fix=fix
         ) from None
 
 
 async def first_answer(calls: Iterable[Awaitable[_T]]) -> _T:
     """Run all `calls` concurrently, so that a slow endpoint delays nothing, and return the first success. If all fail,
     prefer to raise NotAMember, and then NoNetwork, because an unreachable endpoint may come back."""
-    tasks, faults = [asyncio.ensure_future(call) for call in calls], list[QuorateError]()
+    tasks, errors = [asyncio.ensure_future(call) for call in calls], list[QuorateError]()
     try:
         for done in asyncio.as_completed(tasks):
             try:
                 return await done
-            except QuorateError as fault:
-                faults.append(fault)
+            except QuorateError as error:
+                errors.append(error)
     finally:
         for task in tasks:
             task.cancel()
@@ -96,19 +96,19 @@ async def first_answer(calls: Iterable[Awaitable[_T]]) -> _T:
         fix="run quorate network desk HOST:PORT on a governor's machine",
     )
     raise min(
-        faults, key=lambda fault: (not isinstance(fault, NotAMember), not isinstance(fault, NoNetwork)), default=none
+        errors, key=lambda error: (not isinstance(error, NotAMember), not isinstance(error, NoNetwork)), default=none
     )
 
 
-async def _call_once(address: str, fingerprint: bytes | None, question: bytes) -> bytes:
+async def _call_once(address: str, fingerprint: bytes | None, request: bytes) -> bytes:
     endpoint = parse_endpoint(address, "desk")
     proxy = find_proxy(endpoint.host)
     reader, writer = await (_open_either(endpoint, fingerprint, proxy) if proxy else _open_tls(endpoint, fingerprint))
     try:
         async with asyncio.timeout(ANSWER_S):
             if writer.get_extra_info("ssl_object").selected_alpn_protocol() == HYBRID_ALPN:
-                return await _ask_encrypted(reader, writer, question)
-            writer.write(framed(question))
+                return await _request_encrypted(reader, writer, request)
+            writer.write(framed(request))
             return await read_framed(reader, Welcome.size_max)
     finally:
         writer.transport.abort()
@@ -119,15 +119,15 @@ async def _open_either(endpoint: NodeAddress, fingerprint: bytes | None, proxy: 
     connection, way = await connect_either(endpoint, proxy, CONNECT_S)
     try:
         return await _open_tls(endpoint, fingerprint, connection)
-    except (OSError, WrongNetwork) as fault:
+    except (OSError, WrongNetwork) as error:
         try:
             return await _open_tls(endpoint, fingerprint, await connect(endpoint, None if way else proxy, CONNECT_S))
         except NoNetwork:  # this error names the proxy; raise it unless another authority has responded
-            if not isinstance(fault, WrongNetwork):
+            if not isinstance(error, WrongNetwork):
                 raise
         except (OSError, QuorateError):
             pass
-        if way and isinstance(fault, (WrongNetwork, ssl.SSLError)):
+        if way and isinstance(error, (WrongNetwork, ssl.SSLError)):
             raise proxy.build_inspection_error(endpoint) from None
         raise
 
@@ -148,8 +148,8 @@ async def _open_tls(
         session = writer.get_extra_info("ssl_object")
         if session is None:
             raise ConnectionResetError
-        shown = hashlib.sha256(session.getpeercert(binary_form=True) or b"").digest()
-        if fingerprint is not None and not compare_digest(shown, fingerprint):
+        presented = hashlib.sha256(session.getpeercert(binary_form=True) or b"").digest()
+        if fingerprint is not None and not compare_digest(presented, fingerprint):
             raise WrongNetwork(
                 f"{address} presented a certificate that is not the network authority's, so nothing was sent",
                 field="hash",
@@ -161,20 +161,20 @@ async def _open_tls(
     return reader, writer
 
 
-async def _ask_encrypted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, question: bytes) -> bytes:
+async def _request_encrypted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes) -> bytes:
     key = SealKey.generate(os.urandom)
     endpoint_key = await reader.readexactly(SEAL_PUBLIC_BYTES)
     if writer.is_closing():
         raise ConnectionResetError
-    writer.write(framed(encrypt_message(endpoint_key, key.public + question, QUESTION_INFO)))
+    writer.write(framed(encrypt_message(endpoint_key, key.public + request, QUESTION_INFO)))
     return decrypt_message(key, await read_framed(reader, WRAP_OVERHEAD + Welcome.size_max), ANSWER_INFO)
 
 
-def _reason(fault: OSError | EOFError) -> str:
-    if isinstance(fault, TimeoutError):
+def _reason(error: OSError | EOFError) -> str:
+    if isinstance(error, TimeoutError):
         return "timed out"
-    if isinstance(fault, ssl.SSLError):
+    if isinstance(error, ssl.SSLError):
         return "another kind of service listens there"
-    if isinstance(fault, (EOFError, ConnectionResetError)):
+    if isinstance(error, (EOFError, ConnectionResetError)):
         return "it closed the connection"
-    return os.strerror(fault.errno) if fault.errno and fault.errno > 0 else fault.strerror or "it cannot be reached"
+    return os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror or "it cannot be reached"

@@ -51,14 +51,21 @@ def signed_answer(request: DesksRequest, desks: Desks, connect: tuple[str, ...],
     return DesksAnswer(desks, connect, identity.bundle, signature)
 
 
-async def ask_for_desks(ask: AskAuthority, network: Digest, identity: Identity, now_ms: Millis) -> DesksAnswer:
+async def ask_for_desks(call: AskAuthority, network: Digest, identity: Identity, now_ms: Millis) -> DesksAnswer:
     """Fetch the admission endpoints and verify their signature. The caller must decide whether to trust the signer."""
-    if read_answer(await ask(b""), DeskTerms).version < Desks.first_protocol:
+    if read_answer(await call(b""), DeskTerms).version < Desks.first_protocol:
         raise no_desks_yet()
     request = DesksRequest(network=network, bundle=identity.bundle, now_ms=now_ms)
-    told = read_answer(await ask(signed_request(request, [identity])), DesksAnswer)
-    verify(node_id(told.bundle), told.bundle, type_tag(told), network, _statement(request, told.desks), told.signature)
-    return told
+    response = read_answer(await call(signed_request(request, [identity])), DesksAnswer)
+    verify(
+        node_id(response.bundle),
+        response.bundle,
+        type_tag(response),
+        network,
+        _statement(request, response.desks),
+        response.signature,
+    )
+    return response
 
 
 def no_desks_yet() -> OtherVersion:

@@ -60,7 +60,7 @@ class AdmissionListener:
         self._context.minimum_version, self._context.num_tickets = ssl.TLSVersion.TLSv1_3, 0
         self._context.load_cert_chain(home / "authority.pem", home / "authority.key")
         self._context.set_alpn_protocols([HYBRID_ALPN])
-        self._socket = _bound(listen)
+        self._socket = _bind(listen)
 
     async def serve(self) -> None:
         """Serve requests until cancelled."""
@@ -85,11 +85,11 @@ class AdmissionListener:
             oldest = next(caller for caller, its_origin in self._callers.items() if its_origin == busiest)
             del self._callers[oldest]
             oldest.cancel()
-        caller = asyncio.create_task(self._talk(connection))
+        caller = asyncio.create_task(self._serve_connection(connection))
         self._callers[caller] = origin
         caller.add_done_callback(lambda done: self._callers.pop(done, None))
 
-    async def _talk(self, connection: socket.socket) -> None:
+    async def _serve_connection(self, connection: socket.socket) -> None:
         reader, transport = asyncio.StreamReader(), None
         try:
             async with asyncio.timeout(self._bounds.question_s):
@@ -98,13 +98,13 @@ class AdmissionListener:
                 transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
                     lambda: asyncio.StreamReaderProtocol(reader), connection, ssl=self._context
                 )
-                caller_key, question = await _read_question(reader, transport)
+                caller_key, request = await _read_request(reader, transport)
             async with asyncio.timeout(ANSWER_S):
-                answer = await self._answer(question)
+                response = await self._answer(request)
                 if caller_key is not None:
-                    answer = encrypt_message(caller_key, answer, ANSWER_INFO)
+                    response = encrypt_message(caller_key, response, ANSWER_INFO)
                 if not transport.is_closing():
-                    transport.write(framed(answer))
+                    transport.write(framed(response))
                     await reader.read(1)  # the client disconnects once it has the response
         except (OSError, EOFError, MalformedBytes, BadSeal):
             pass
@@ -113,7 +113,7 @@ class AdmissionListener:
                 transport.abort()
 
 
-async def _read_question(reader: asyncio.StreamReader, transport: asyncio.Transport) -> tuple[bytes | None, bytes]:
+async def _read_request(reader: asyncio.StreamReader, transport: asyncio.Transport) -> tuple[bytes | None, bytes]:
     """Return the client's public key, which earlier releases do not send, and its request."""
     session = None if transport.is_closing() else transport.get_extra_info("ssl_object")
     if session is None:
@@ -134,13 +134,13 @@ def _origin(host: str) -> bytes:
     return socket.inet_pton(socket.AF_INET6, host.partition("%")[0])[:8]
 
 
-def _bound(listen: str) -> socket.socket:
+def _bind(listen: str) -> socket.socket:
     endpoint = parse_endpoint(listen, "desk")
     try:
         family, *_, address = socket.getaddrinfo(*endpoint, type=socket.SOCK_STREAM)[0]
         bound = socket.create_server(address, family=family, backlog=512, dualstack_ipv6=endpoint.host == "::")
-    except OSError as fault:
-        reason = os.strerror(fault.errno) if fault.errno and fault.errno > 0 else fault.strerror
+    except OSError as error:
+        reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
         fix = "stop the program that uses this port, and check that the address belongs to this machine"
         raise PortTaken(f"the admission endpoint cannot listen on {listen}: {reason}", field="desk", fix=fix) from None
     bound.setblocking(False)

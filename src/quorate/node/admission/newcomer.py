@@ -41,12 +41,12 @@ async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
     Save the keys first: after a WorldError or an interruption, the registration may still have succeeded. A retry with
     the same keys then gets the `Welcome`, even if the invitation is used up or has expired.
     """
-    await _require_way_for_traffic(invitation)
-    ask = partial(call_authority, invitation.address, invitation.fingerprint)
-    return await join_through(ask, invitation, newcomer, lambda: Millis(time.time_ns() // 1_000_000))
+    await _require_mesh_route(invitation)
+    call = partial(call_authority, invitation.address, invitation.fingerprint)
+    return await join_through(call, invitation, newcomer, lambda: Millis(time.time_ns() // 1_000_000))
 
 
-async def _require_way_for_traffic(invitation: Invitation) -> None:
+async def _require_mesh_route(invitation: Invitation) -> None:
     """Fail before the invitation is used, if the network has no hubs and can be reached only through a proxy."""
     endpoint = parse_endpoint(invitation.address, "desk")
     proxy = find_proxy(endpoint.host)
@@ -65,19 +65,19 @@ async def request_terms(invitation: Invitation) -> DeskTerms:
 
 
 async def join_through(
-    ask: AskAuthority, invitation: Invitation, newcomer: Newcomer, now: Callable[[], Millis]
+    call: AskAuthority, invitation: Invitation, newcomer: Newcomer, now: Callable[[], Millis]
 ) -> Welcome:
     """Join as `join` does, with the given function to call the admission endpoint and the given clock."""
     check_name(newcomer.name, "name")
-    terms = _read_terms(await ask(b""))
+    terms = _read_terms(await call(b""))
     check_clock(now(), terms.now_ms, NEWCOMER_SKEW_MS_MAX)
     if newcomer.check_terms:
         newcomer.check_terms(terms)
     solution, node = 0, newcomer.identity.node_id
     if not invitation.secret:
         check_uninvited(newcomer.role, terms.puzzle_bits)
-        solution = await _solved(terms, node)
-    welcome = read_answer(await ask(newcomer.question(terms.network, invitation.secret, solution, now())), Welcome)
+        solution = await _solve_puzzle(terms, node)
+    welcome = read_answer(await call(newcomer.question(terms.network, invitation.secret, solution, now())), Welcome)
     network = value_digest(read_genesis(welcome.genesis))
     if (network, fingerprint_of(welcome.authority_pem)) != (terms.network, invitation.fingerprint):
         raise WrongNetwork(
@@ -102,7 +102,7 @@ def _read_terms(data: bytes) -> DeskTerms:
     return read_answer(data, DeskTerms)
 
 
-async def _solved(terms: DeskTerms, node: NodeId) -> int:
+async def _solve_puzzle(terms: DeskTerms, node: NodeId) -> int:
     start = 0
     while (
         found := proof_of_work.search(terms.network, node, range(start, start + TRIES_AT_ONCE), terms.puzzle_bits)
