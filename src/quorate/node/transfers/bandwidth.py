@@ -1,7 +1,5 @@
-"""Limits a job's downloads to the bandwidth that it requested, and a node's downloads to the bandwidth it offers.
-
-Each range is charged to a token bucket when it arrives. The download then pauses until the bucket is out of debt.
-"""
+"""Limits a job's downloads to the bandwidth that it requested, and a node's to the bandwidth that it offers. Each range
+is charged to a token bucket on arrival, and the download pauses until the bucket is out of debt."""
 
 from __future__ import annotations
 

@@ -92,10 +92,8 @@ class Fetcher:
     async def fetch_from_owner(
         self, digest: Digest, owner: BlobOwner, wanted: Callable[[], bool], cap: Bandwidth | None
     ) -> bool:
-        """Fetch a blob even if it is already here, and return whether `owner` and its lenders have sent all of it.
-
-        Only that owner's jobs share the download, so no one gains access to a blob through bytes that another sent.
-        """
+        """Fetch a blob even if it is already here, and return whether `owner` and its lenders sent all of it. Only that
+        owner's jobs share the download, so no one gains access through bytes that another has sent."""
         if owner.name not in self.under_way:
             target = _NamedDownload(self.store, owner.name)
             self._begin(owner.name, _Download(self, target, digest, list(owner.lenders), owner.name_at_lenders))
@@ -296,8 +294,7 @@ class _Download:
             self._probes[asyncio.ensure_future(self._ranges.holds(peer, self._name_at_others))] = peer
 
     def _ask(self) -> None:
-        """Request the next ranges. The size is unknown, so the first is requested alone and a short one ends the
-        blob."""
+        """Request the next ranges. The size is unknown, so the first goes alone and a short one is the last."""
         may_hurry = self._offset and not (self._fetcher.line or self._cap())
         ahead = max(1, RANGES_AHEAD // max(1, len(self._fetcher.under_way))) if may_hurry else 1
         holders = list(self._holders)[: 1 if self._one_at_a_time else None]

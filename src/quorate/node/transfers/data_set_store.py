@@ -80,8 +80,7 @@ class DataStore:
     def __init__(self, chunks: Chunks, store: Store, clock: Clock, keep_days: int) -> None:
         self.chunks = chunks
         self.offered_bytes = 0
-        """The limit on the bytes that a provider stores for others' jobs, or 0 for none. Its owner's sets do not
-        count."""
+        """The byte limit for others' jobs at a provider, or 0 for none. The owner's own sets do not count."""
         self.needs: list[Callable[[], Iterable[DataUse]]] = []
         self.sets = {Digest(key): unpack(row, ShelvedSet) for key, row in store.scan(_SET)}
         self.held = {holder: Digest(row) for holder, row in store.scan(_HOLDER)}
@@ -250,10 +249,8 @@ class DataStore:
         make: Callable[[int], Awaitable[bytes]],
         reserve: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
     ) -> None:
-        """Call `make` for each chunk in turn, and store each chunk while the next one is made.
-
-        A chunk is in memory only inside `reserve`. An error of `make` or `put` is raised after all work has stopped.
-        """
+        """Call `make` for each chunk in turn, and store each chunk while the next is made. A chunk is in memory only
+        inside `reserve`. An error of `make` or `put` is raised after all work has stopped."""
         waiting = deque(numbers)
         making = asyncio.Lock()
 

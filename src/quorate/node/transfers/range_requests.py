@@ -1,8 +1,5 @@
-"""Requests ranges of blobs and data sets from peers, and measures how fast each peer responds.
-
-A peer may announce a blob and never send it. So a download holds a *place* (a request slot) for only one range at a
-time, and each peer gets only a share of the places.
-"""
+"""Requests ranges of blobs and data sets from peers, and measures their speed. A peer may announce a blob and never
+send it, so a download holds a *place* (a request slot) for one range at a time, and each peer gets only a share."""
 
 from __future__ import annotations
 

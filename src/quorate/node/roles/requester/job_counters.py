@@ -24,8 +24,7 @@ _ROWS_PER_PAUSE = 64
 
 
 class Sums(msgspec.Struct, array_like=True):
-    """The totals of one period. `counted` maps field names of `PeriodCount` to their values. `took_ms` is a histogram:
-    it maps a duration, rounded to two digits, to the number of jobs that completed in that time."""
+    """A period's totals: `counted` by `PeriodCount` field, and `took_ms` as a histogram of rounded durations."""
 
     counted: dict[str, int] = {}
     took_ms: dict[int, int] = {}

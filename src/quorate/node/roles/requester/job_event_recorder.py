@@ -57,10 +57,7 @@ class JobEventRecorder:
 
 
 def _get_visible_fields(state: JobState) -> tuple[object, ...]:
-    """Return the fields that the job's view depends on.
-
-    Repeated match attempts and probes change only timers, which are left out so that no reader is woken for them.
-    """
+    """Return the fields that the job's view depends on. Timers are left out, so that retries wake no reader."""
     slots = state.current.slots if state.rounds else ()
     members = [(slot.started_ms, slot.committed_ms, slot.opened_ms, slot.gone) for slot in slots]
     return state.stage, state.ended_ms, state.error, state.detail, len(state.wraps), state.notes, members

@@ -52,8 +52,7 @@ from quorate.verify.methods import method_of
 CANCEL_MS = 60_000
 """The longest time that a cancellation waits for the job's guests to end."""
 CHECKED_AT_ONCE = 32
-"""The number of submitted jobs to validate before yielding to other tasks. A private job takes 2 ms, and one submission
-may have thousands."""
+"""How many jobs are validated between yields. A private job takes 2 ms, and a submission may have thousands."""
 
 
 class JobHandler:
@@ -81,17 +80,13 @@ class JobHandler:
         return self._node.ports.blobs
 
     def require_room(self) -> None:
-        """Raise DiskFull while the node or the ledger accepts no new work. With a payment channel, ignore the
-        ledger."""
+        """Raise DiskFull if the node accepts no new work, or if the ledger does not and no channel is open."""
         self._node.require_room(ledger=not self._requester.paying.machines.live)
 
     # Submission
 
     async def submit(self, submission: Submission) -> Accepted:
-        """Validate, save and start all of the jobs, or none.
-
-        An order that repeats an earlier idempotency key and body returns the earlier job (R14).
-        """
+        """Validate, save and start all jobs, or none. A repeated key and body return the earlier job (R14)."""
         if submission.orders and all(_is_local(job_of(order.job.body).core) for order in submission.orders):
             self._node.disk.require_room()  # jobs that run on this node need no ledger
         else:
@@ -112,10 +107,8 @@ class JobHandler:
         return Accepted(jobs=tuple(begun), draws=views.NO_DRAWS)
 
     async def _admit_all(self, submission: Submission) -> list[Job]:
-        """Validate all orders in batches, and return their jobs.
-
-        Other tasks run in between and may evict the submission's stamps, so each job's stamp is added again if needed.
-        """
+        """Validate all orders in batches, and return their jobs. Other tasks run in between and may evict the
+        submission's stamps, so each job's stamp is added again if needed."""
         stamps, jobs = {value_digest(stamp): stamp for stamp in submission.stamps}, list[Job]()
 
         def admitted(order: Order) -> Job:
@@ -139,10 +132,7 @@ class JobHandler:
         return (core for body in unknown if not _is_local(core := job_of(body).core))
 
     def _require_synced_clock(self) -> None:
-        """Raise ClockSkew if the clocks of this node and the ledger differ too much.
-
-        Jobs and agreements contain timestamps, so they would be refused or expire too early.
-        """
+        """Raise ClockSkew if this clock differs too much from the ledger's, which would reject or expire jobs."""
         skew_ms = self._node.skewed.get(self._node.ports.chain.address)
         if skew_ms is not None:
             raise ClockSkew(
@@ -243,10 +233,8 @@ class JobHandler:
         return job_id
 
     async def once_saved(self, state: JobState) -> JobState:
-        """Return the job's state, first waiting for the save if the job has only just begun or ended.
-
-        A client treats a status as confirmation of a retried submission, and fetches the result when it sees an end.
-        """
+        """Return the job's state, after waiting for the save if the job has only just begun or ended. A client takes a
+        status as confirmation of a retried submission, and fetches the result when it sees an end."""
         if state.job_id not in self._unsaved_jobs and state.job_id not in self._requester.unsaved_ends:
             return state
         await in_turn(self._node.put, lambda turn: None)

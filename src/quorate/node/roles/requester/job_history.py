@@ -74,10 +74,8 @@ class JobHistory:
     async def page(
         self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int, show: Callable[[JobState], JobView]
     ) -> JobList:
-        """Return a page of the matching jobs that follow the cursor `after`, newest first.
-
-        The search pauses for other tasks. If it reaches `WORK_MAX`, it ends early and returns the next cursor.
-        """
+        """Return a page of the matching jobs after the cursor `after`, newest first. The search pauses for other tasks.
+        If it reaches `WORK_MAX`, it ends early and returns the next cursor."""
         found = list[JobView]()
         work = 0
         pause_at = WORK_AT_ONCE

@@ -1,8 +1,7 @@
-"""Handles disputes at a requester's node.
+"""Handles disputes at a requester's node, and records which of its own jobs were refuted.
 
 The node requests the disputed job's case from the ledger, downloads its program and input, and builds the jury's
-agreement. It also records which of its own jobs were refuted. The jury itself is an ordinary job, which is run by
-`jobs/requester/lifecycle.py`.
+agreement. The jury itself is an ordinary job, which is run by `jobs/requester/lifecycle.py`.
 """
 
 from __future__ import annotations
@@ -92,10 +91,8 @@ class Juries:
     # Disputing a job
 
     async def case(self, job: JobId) -> CaseNews:
-        """Fetch a job's case from the ledger, and download its program and input to the local store.
-
-        Raise an error with the reason if no jury can judge the job, or NoNetwork if the ledger does not respond.
-        """
+        """Fetch a job's case from the ledger, and download its program and input. Raise an error with the reason if no
+        jury can judge the job, or NoNetwork if the ledger does not respond."""
         try:
             return await self._case(job)
         except (errors.JuryTooSmall, errors.DisputeTooLate, errors.NeverSettled) as error:
@@ -116,10 +113,8 @@ class Juries:
         return response
 
     def _require_disputable(self, job: JobId) -> None:
-        """Raise an error if the job is this node's own and cannot be disputed.
-
-        The local state gives a more precise reason than the ledger, which forgets old jobs and never sees some.
-        """
+        """Raise an error if the job is this node's own and cannot be disputed. The local state gives a more precise
+        reason than the ledger, which forgets old jobs and never sees some."""
         state = self._known(job)
         if state is None:
             return
@@ -166,11 +161,8 @@ class Juries:
             raise errors.UnknownBlob(message, field=wanted[missing[0]], fix=fix)
 
     def match(self, state: JobState, turn: Turn) -> Matched | Unmatched | None:
-        """Return a jury's agreement, or the reason why there is none.
-
-        If the case must first be requested from the ledger, return None: the job soon retries the match. Each response
-        is used only once, because prices change.
-        """
+        """Return a jury's agreement, or why there is none. Return None while the case is requested from the ledger; the
+        job soon retries. Each response is used only once, because prices change."""
         core = state.value.core
         assert core.disputes is not None
         response = self._responses.pop(core.disputes.job, None)

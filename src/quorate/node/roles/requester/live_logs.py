@@ -1,7 +1,5 @@
-"""Keeps the pulses (members' heartbeats) and live logs of jobs in memory, for users to query (docs/adr/jobs.md).
-
-The node cannot decrypt the data of a private job. After a restart it requests the logs from the members again.
-"""
+"""Keeps the pulses (members' heartbeats) and live logs of jobs in memory for their users (docs/adr/jobs.md). The node
+cannot decrypt those of a private job. After a restart it requests the logs again."""
 
 from __future__ import annotations
 
@@ -44,11 +42,8 @@ class LiveJob:
         return requests
 
     def _build_request(self, state: JobState, stream: StreamName) -> Send | None:
-        """Return a request for the stream's new output, or None if there is none.
-
-        The request ends at an offset that two members have reached, so that one dishonest member cannot move the log
-        beyond all others. It goes to the member with the fewest unanswered requests among those that have the bytes.
-        """
+        """Request the stream's new output from the most responsive member that has it. The request ends at an offset
+        that two members have reached, so that one dishonest member cannot move the log beyond all others."""
         members = [slot.member for slot in state.current.live if slot.member in self.pulses]
         written = {member: self.pulses[member].written(stream) for member in members}
         witnesses = min(2, len(state.current.live))

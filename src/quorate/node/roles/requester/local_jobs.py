@@ -1,7 +1,5 @@
-"""Runs the node owner's jobs on the node's own workers (`market/placement.py`, `jobs/requester/local_jobs.py`).
-
-A node with the provider role shares that role's workers. Any other node has workers only with `--runs-jobs`.
-"""
+"""Runs the node owner's jobs on the node's own workers (`market/placement.py`, `jobs/requester/local_jobs.py`). A node
+with the provider role shares that role's workers. Any other node has workers only with `--runs-jobs`."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Read-only views of the market at a requester's node: offers with their median prices, open auctions, and the ranking
-of a job's roster (the providers that are eligible for it)."""
+"""Read-only market views at a requester's node: offers, median prices, open auctions, and a job's ranked providers."""
 
 from __future__ import annotations
 

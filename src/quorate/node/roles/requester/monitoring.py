@@ -69,10 +69,8 @@ class MonitoringHandler:
                     yield JobChange(seen)
 
     def changes(self, accounts: Accounts, after: int | None) -> AsyncGenerator[JobChange, None]:
-        """Return a stream of the newest view of each job that changes after the cursor `after`, or from now on.
-
-        An invalid cursor raises InvalidField here, before the stream starts.
-        """
+        """Return a stream of the newest view of each job that changes after the cursor `after`, or from now on. An
+        invalid cursor raises InvalidField before the stream starts."""
         cursor = self._feed.present() if after is None else after
         if not self._feed.knows(cursor):
             fix = "start the stream without a cursor, then list the jobs"

@@ -1,5 +1,4 @@
-"""The retention rule for jobs at a requester's node. All data is kept for 30 days after the settlement, and the data
-that `status`, `explain` and the receipt need is kept for a year."""
+"""Keeps a settled job's data for 30 days, and the parts that `status`, `explain` and the receipt need for a year."""
 
 from __future__ import annotations
 

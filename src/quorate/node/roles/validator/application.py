@@ -201,8 +201,7 @@ class LedgerApplication:
     def _drop_failing(
         self, submissions: Submissions, context: BlockContext, verify: Verify, turn: Turn
     ) -> list[AuthenticatedTx]:
-        """Return the transactions that raise no unexpected error. Refuse the others, which would crash all
-        validators."""
+        """Drop and refuse the transactions that raise an unexpected error, which would crash all validators."""
         begun, harmless = begin_block(self._replica.state, context), []
         state = begun.applied.state if begun else self._replica.state
         for tx in submissions.transactions:

@@ -154,10 +154,8 @@ class Validator(LedgerReplica):
     # Transactions
 
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
-        """Queue a transaction for the engine. Those with one stamp form one entry, which is equal on all validators.
-
-        A retry has a new stamp. It is dropped while the original is pending, or slow blocks would cause ever more work.
-        """
+        """Queue a transaction for the engine. Those with one stamp form one entry, which is equal on all validators. A
+        retry has a new stamp, and is dropped while the original is pending, or slow blocks would add ever more work."""
         if self.clock_guard.leap_ms:
             turn.send(submitter, answer_to(tx, NOT_NOW, self.clock_guard.trouble), after_save=False)
             return
@@ -221,8 +219,7 @@ class Validator(LedgerReplica):
         self._schedule()
 
     def _believed_ms(self) -> int:
-        """Return the time for expiry, capped by ledger time so that one fast clock removes no row that is still
-        valid."""
+        """Return the time for expiry, capped by ledger time so that a fast clock removes no valid row."""
         return min(super()._believed_ms(), self.state.time_ms)
 
     def _next_block_ms(self) -> int:

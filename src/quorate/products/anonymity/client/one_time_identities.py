@@ -1,5 +1,4 @@
-"""The one-time identities (*holders*) that tickets and notes fund. They never share their owner's session or
-connection.
+"""The one-time identities (*holders*) that tickets and notes fund. None uses its owner's session or connection.
 
 Each has a directory, client/tickets/<name>/ or client/notes/<name>/, which is its keyring and has these markers:
     shown         the redemption has begun

@@ -167,8 +167,7 @@ class NoteHandler:
         return self._holders.terms if self._holders else TicketTerms()
 
     def _lets_in(self, caller: Caller) -> bool:
-        """Return whether to admit a note's holder. Anyone can have a note, so remote callers need the owner's
-        opt-in."""
+        """Return whether to admit a note's holder. Anyone can have a note, so the owner must allow strangers."""
         return self._holders is not None and (caller is OWNER or self._terms.takes_notes)
 
     # The ledger

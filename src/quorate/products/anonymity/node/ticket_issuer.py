@@ -1,8 +1,5 @@
-"""Signs paid tickets blindly, and admits the one-time identities that redeem them (docs/adr/privacy.md).
-
-Every requester's node has this handler. Its state is on the ledger, so any request may be retried, even after a
-restart.
-"""
+"""Signs paid tickets blindly, and admits the one-time identities that redeem them (docs/adr/privacy.md). Every
+requester's node has this handler. Its state is on the ledger, so any request may be retried, even after a restart."""
 
 from __future__ import annotations
 

@@ -72,7 +72,6 @@ class Cases:
         return case_id
 
     def newest(self) -> Iterator[CaseState]:
-        """Yield all saved cases, newest first."""
         return (self.named(case_id.decode()) for _, case_id in self._tools.store.scan(NEWEST))
 
     def entries(self, case: CaseState) -> list[Entry]:

@@ -54,9 +54,8 @@ class AgentContext:
         return self.trust_folder.trust().resolver(self.now_ms())(did)
 
     def now_ms(self) -> int:
-        """Return the agent's time, which never decreases, even across restarts, except through `undo_leap`. If the
-        clock is set back, the time pauses until the clock catches up, so nothing that has expired becomes valid
-        again."""
+        """Return the agent's time, which only `undo_leap` can decrease, even across restarts. If the clock is set back,
+        the time pauses until the clock catches up, so nothing that has expired becomes valid again."""
         self._latest_ms = max(self._latest_ms, self.clock.now_ms())
         return self._latest_ms
 
@@ -80,10 +79,8 @@ class AgentContext:
 
 
 class AgentJournal:
-    """Saves log entries in one transaction with the rows that they describe. The audit log copies them from here.
-
-    An entry's `place` is its index in the log. `size` is the number of entries on disk.
-    """
+    """Saves log entries in one transaction with the rows that they describe. The audit log copies them from here. An
+    entry's `place` is its index in the log, and `size` is the number of entries on disk."""
 
     def __init__(self, store: Store) -> None:
         self._store = store

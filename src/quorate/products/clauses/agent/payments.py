@@ -42,8 +42,7 @@ from quorate.texts.cel import Fault
 
 TRANSFERS = "transfer"
 OTHER_RECEIPTS_MS, PAYING_RECEIPT_MS = 600_000, DAY_MS
-"""How long a paid case waits for the receipts of the earlier votes, and for that of the vote that released the
-money."""
+"""How long a paid case waits for the receipts of the earlier approvals, and of the approval that paid."""
 
 
 def payment_asked(

@@ -1,8 +1,5 @@
-"""Applies the policies' read rules before the agent shows the result of a sealed step.
-
-The node applies them to its jobs, but cannot see the agent's responses. The outputs of public steps need no check,
-because they are stored with the log, which anyone may read.
-"""
+"""Applies the policies' read rules before the agent shows the result of a sealed step. The node applies them to its
+jobs, but cannot see the agent's responses. Public steps need no check, since anyone may read their outputs."""
 
 from __future__ import annotations
 

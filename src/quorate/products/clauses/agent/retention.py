@@ -1,7 +1,5 @@
-"""Deletes the files that are stored with the log, when their clause's retention ends or at the owner's request.
-
-The deletion is logged durably first. If the agent is killed before it removes the file, the next sweep does so.
-"""
+"""Deletes the files that are stored with the log, when their clause's retention ends or at the owner's request. The
+deletion is logged durably first. If the agent is killed before it removes the file, the next sweep does so."""
 
 from __future__ import annotations
 
@@ -42,8 +40,7 @@ class Retention(RetentionHandler):
             await asyncio.sleep(SWEEP_EVERY_S)
 
     async def sweep(self) -> None:
-        """Delete the expired files. As this is irreversible, skip it while most peers disagree with the node's
-        clock."""
+        """Delete the expired files, unless most peers disagree with the node's clock: deletion is irreversible."""
         files = self._tools.files
         if not self._text_store.by_digest:
             return

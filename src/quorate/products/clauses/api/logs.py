@@ -1,7 +1,5 @@
-"""The endpoints of an agent's log. `/v1/log/` is a log in the format tlog-tiles, so standard tools read it.
-
-Anybody may read the log and its public files. Entries hold only labels and digests, and private files are never served.
-"""
+"""The endpoints of an agent's log, which anyone may read. `/v1/log/` has the format tlog-tiles, so standard tools can
+read it. Entries hold only labels and digests, and private files are never served."""
 
 from __future__ import annotations
 

@@ -12,10 +12,9 @@ The owner is called the *office*. Each of these checks is a *link*, and the firs
     result     the output won the vote, and `go_on` gives the same answer again
     amount     the recomputed amount, contract, receiver, event and trail match
     payment    the witnesses' receipts prove the approvals and the transfer
-    end        the case's ending follows from its entries
+    end        the case's ending follows from its entries, unless the case is still open
 
-A link that needs an undisclosed private value is only *stated by the office*. An open case is checked up to its end so
-far.
+A link that needs an undisclosed private value cannot be verified, and is reported as *stated by the office*.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
-"""Exports one case as a zip file, which `export_check.py` verifies. docs/spec/clauses.md lists its contents.
-
-The case is verified first, and the zip has exactly the files that this check reads. So the agent's owner finds out
-about an invalid case before anyone else does.
-"""
+"""Exports one case as a zip file (docs/spec/clauses.md), which `export_check.py` verifies. The case is checked first,
+and the zip has exactly the files that the check reads. So the agent's owner is the first to see an invalid case."""
 
 from __future__ import annotations
 

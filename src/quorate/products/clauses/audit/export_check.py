@@ -145,8 +145,7 @@ class _ExportCheck:
         return entries
 
     def _check_anchor(self, head: signed_checkpoints.TreeHead, entries: dict[int, bytes], network: Digest) -> CaseLink:
-        """Verify the checkpoint's anchor. The ledger accepts only consistent anchors, so it rules out a second
-        history."""
+        """Verify the checkpoint's anchor, which rules out a second history: the ledger rejects forks of a log."""
         opened = entry_of(self._take(f"entries/{0:012}.json"))
         if not isinstance(opened, LogOpened) or opened.key != self._key:
             raise StepFailed("the audit log's first entry does not open the log with this key")

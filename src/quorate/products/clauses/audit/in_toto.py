@@ -13,8 +13,7 @@ from quorate.texts.in_toto import describe_file, encode_statement
 
 
 def statements_of(entries: Iterable[Entry], case: str) -> dict[str, bytes]:
-    """Return a statement for each verified step, by its path in an export. The entries must have passed
-    `check_case`."""
+    """Return a statement for each verified step, by its export path. The entries must have passed `check_case`."""
     own = [entry for entry in entries if getattr(entry, "case", "") == case]
     start = next(entry for entry in own if isinstance(entry, CaseStarted))
     jobs = {entry.job: entry for entry in own if isinstance(entry, StepSubmitted)}

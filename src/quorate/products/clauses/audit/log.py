@@ -181,10 +181,8 @@ class AuditLog:
 
 
 def damage_of(read: ReadFile, head: TreeHead) -> BrokenLog:
-    """Return an error that locates the damage in a log whose entries do not match its checkpoint's root.
-
-    The tiles have the hash of each entry. If they still lead to the signed root, they show exactly what was there.
-    """
+    """Return an error that locates the damage in a log whose entries do not match its checkpoint's root. The tiles have
+    each entry's hash, so if they still lead to the signed root, they show exactly what was there."""
     found: list[bytes] = []
     for place in places(ENTRIES, 0, head.size):
         if (bundle := read(place.path)) is None:

@@ -1,8 +1,5 @@
-"""Offline checks of who owns a log, and of how old its entries are.
-
-Entry 0 refers to the *binding*, a file in which the owner's identity signs the key of the log. An anchor is the
-ledger's record that the owner has submitted a size and a root of that log.
-"""
+"""Offline checks of who owns a log, and of how old its entries are. Entry 0 refers to the *binding*, a file in which
+the owner signs the log's key. An *anchor* is the ledger's record of a size and root that the owner submitted."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Runs the state machine in `market/asks/buyer.py` for jobs that send an *ask*, a request for offers, instead of buying
-at the published prices.
+"""Runs `market/asks/buyer.py` for jobs that send an *ask*, a request for offers, instead of paying list prices.
 
-Such a job stays in the stage `matching` until its ask is answered. The ask goes to the providers whose standing offers
-fit the job. Only the auction of a public job is visible to anyone else.
+Such a job stays in the stage `matching` until its ask is answered. The ask goes to the providers whose published
+(*standing*) offers fit the job. Only the auction of a public job is visible to anyone else.
 """
 
 from __future__ import annotations
@@ -124,8 +123,7 @@ class Asks:
                 self.machines.step(key, Struck(one.provider, "has no standing offer on the ledger any more"), turn)
 
     def _join_batch(self, job: JobId, core: JobCore, turn: Turn) -> bytes:
-        """Add the job to a batch auction of similar jobs that has room. Return the auction's key, or b"" if none
-        has."""
+        """Add the job to a batch auction of similar jobs, and return its key, or b"" if none has room."""
         if core.buy is None or core.buy.jobs == 1:
             return b""
         shape, soon = _shape(core), self._node.now() + OPENING_MARGIN_MS + core.timeouts.match_ms - core.buy.answer_ms

@@ -82,11 +82,9 @@ class LocalReputation:
             turn.saves_side_rows = True
 
     def _should_count(self, slot: Slot, lesson: Lesson) -> bool:
-        """Return whether a member's outcome should affect its score.
-
-        Jobs that it misses together count as one, so that a brief outage during a batch does not bar it for days. Its
-        successes in that batch do not count either, so that they cannot hide many failures.
-        """
+        """Return whether a member's outcome affects its score. Jobs that it misses together count as one, so that a
+        brief outage does not bar it for days. Its successes in that batch do not count, lest they hide many
+        failures."""
         is_absent = slot.opening is None and not slot.refuted
         if slot.assigned_ms <= self._absence_counted_ms.get(slot.member, -1):
             return not is_absent and lesson != "good"

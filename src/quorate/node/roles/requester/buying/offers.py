@@ -212,7 +212,6 @@ class Offers:
             self._save(key, turn)
 
     def standing(self, message: Message, turn: Turn) -> None:
-        """Handle the ledger's list of valid offers."""
         if self._market.standing(message.sender, message.body):
             self._unanswered_ms = None
         now = self._node.now()
@@ -258,7 +257,6 @@ class Offers:
             self._market.presume(provider, key, member.operator, member.neighbourhood)
 
     def _pause_ms(self) -> int:
-        """Return the delay until the next request for the ledger's valid offers."""
         recent_ms = self._node.now() - JUST_MS
         if any(waiting.came_ms > recent_ms for _, waiting in self._unposted.items()):
             return ASK_SOON_MS

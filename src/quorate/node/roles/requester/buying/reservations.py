@@ -266,10 +266,8 @@ def _no_offer(hold: Hold, refusals: list[str]) -> Exception:
 def sellers(
     core: JobCore, listings: tuple[Listing, ...], reservations: ReservationHandler, friends: Collection[NodeId]
 ) -> tuple[Listing, ...] | Unmatched:
-    """Narrow the listings for a job that buys from the provider of its reservation, or from friends.
-
-    `friends` are the nodes that count this node as a friend. If none of them is listed, all listings are returned.
-    """
+    """Narrow the listings for a job that buys from the provider of its reservation, or from `friends` (the nodes that
+    count this node as a friend). If no friend is listed, keep all listings."""
     way = core.buy.way if core.buy else ""
     if way == "friend":
         return tuple(one for one in listings if one.offer.provider in friends) or listings

@@ -1,7 +1,5 @@
 """Stores the outcomes of clients' spot checks (`client/submission/spot_checks.py`), and which results they discredit.
-
-A settled job never changes, so these marks are stored in separate rows. Each requester has its own marks.
-"""
+Each requester has its own marks, which are separate rows because a settled job never changes."""
 
 from __future__ import annotations
 

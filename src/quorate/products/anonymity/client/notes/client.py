@@ -219,10 +219,8 @@ class Notes:
         await self._api.ask(note_endpoints.add_note, signed_order(own.identity, own.network, order, self._draw))
 
     async def _find_payouts(self) -> None:
-        """Search the trees of all amounts, because a restored keyring does not know which payouts were ordered.
-
-        An anonymous job must not do this, because its node could recognize a provider by these requests.
-        """
+        """Search all trees for payouts, because a restored keyring does not record which were ordered. An anonymous job
+        must not do this, because its node could recognize a provider by these requests."""
         own = self._draw_verifier
         for amount_micro in AMOUNTS_MICRO:
             tree = await self._tree(_money(amount_micro))
@@ -267,9 +265,8 @@ class Notes:
             return NoteReceipt(self._draw_verifier.genesis, await self._spend_to(folder, tree, receiver))
 
     async def _receiver(self, to: str, tree: LoadedTree) -> NodeId:
-        """Resolve the receiver's id. At a node with sessions, refuse a name: a lookup in the owner's session would
-        reveal the payer, and without a session an honest node does not respond while a dishonest one can name
-        itself."""
+        """Resolve the receiver's id. If the node requires sessions, refuse a name: a lookup in the owner's session
+        would reveal the payer, and only a dishonest node responds without one, possibly with its own id."""
         if self._api.signs_in and is_name(to):
             require_crowd(tree)
             message, fix = (
@@ -465,10 +462,8 @@ def derive_payout_secret(identity: Identity, network: Digest, kind: NoteKind) ->
 
 
 def save_payout_notes(keyring: Keyring, identity: Identity, genesis: Genesis, tree: LoadedTree, suite: Suite) -> None:
-    """Create a directory for each new payout of `identity` in `tree`. Raise BadCommitment for invalid leaves.
-
-    A note is dated when it is found, so that it never seems older, and thus better hidden, than it is.
-    """
+    """Create a directory for each new payout of `identity` in `tree`, or raise BadCommitment for invalid leaves. A note
+    is dated when it is found, so that it never seems older, and thus better hidden, than it is."""
     kind = tree.newest.kind
     secret = derive_payout_secret(identity, value_digest(genesis), kind)
     leaf = notes.compute_leaf(notes.system_of(genesis), secret)

@@ -1,5 +1,4 @@
-"""Buys, redeems and refunds tickets (docs/guides/privacy/anonymous.md). Each step is saved before it is sent, so it can
-be retried."""
+"""Buys, redeems and refunds tickets (docs/guides/privacy/anonymous.md). Steps are saved first, so retries are safe."""
 
 from __future__ import annotations
 

@@ -98,8 +98,6 @@ class TicketFolder(HolderFolder):
 
 
 class Wallet:
-    """The tickets of one identity."""
-
     def __init__(self, keyring: Keyring) -> None:
         self._user = keyring.folder
 
