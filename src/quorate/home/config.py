@@ -33,7 +33,7 @@ SOCKET_PATH_BYTES_MAX = 107
 """`sun_path` holds 108 bytes on Linux, the last one zero."""
 BASE_MICRO, MEGA_FUEL_MICRO = 100, 10
 HOSTING_MICRO = 25, 5, 20
-"""Default prices, here and above: per run and per million fuel, and for hosting (see `NodeConfig.hosting_micro`)."""
+"""The default prices: for a run and per million fuel, and for hosting a service (see `NodeConfig.hosting_micro`)."""
 SETTINGS_BYTES_MAX = 1 << 20
 _T = TypeVar("_T")
 HANDOVER_CONSENT = "handover.consent"

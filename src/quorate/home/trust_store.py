@@ -77,8 +77,7 @@ class TrustStore:
         return tuple(sorted(found))
 
     def _read(self, ending: str, read: Callable[[bytes], _T]) -> list[_T]:
-        """Parse all files with this ending. An unreadable file raises BadCredential, because it may hold a
-        revocation."""
+        """Parse all files with this ending. A damaged file is an error, because it may hold a revocation."""
         found = []
         for name, _, _ in self._entries(ending):
             try:

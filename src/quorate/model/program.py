@@ -104,8 +104,7 @@ class Program(Value, frozen=True, tag="program"):
 
     @property
     def capabilities(self) -> tuple[str, ...]:
-        """The capabilities that an offer needs to run this program. All bytecode needs the same one, deployed or
-        not."""
+        """The capabilities that an offer needs to run this program. They are the same for all bytecode."""
         tier = () if self.wasm_tier == "none" else (f"tier:{self.wasm_tier}",)
         which = {RUNTIME: self.digest.hex()[:16], BYTECODE: "contract"}
         which |= dict.fromkeys((CONTAINER, PINNED_CONTAINER, FUNCTION, NATIVE), self.entry)

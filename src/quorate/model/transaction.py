@@ -1,5 +1,4 @@
-"""The transactions and queries that parties send to the ledger. A transaction is signed; its id is its body's
-digest."""
+"""The transactions and queries that parties send to the ledger. A transaction's id is the digest of its signed body."""
 
 from typing import Annotated
 
@@ -265,8 +264,7 @@ class Equivocation(Value, frozen=True, tag="equivocation"):
 
 
 NOT_NOW = "not_now"
-"""The status with which a ledger responds when it has no room for new work. Nothing was decided, so the sender should
-retry later."""
+"""The ledger's status when it has no room for new work. Nothing was decided, so the sender should retry later."""
 
 
 class Answer(Value, frozen=True, tag="answer"):

@@ -37,8 +37,7 @@ class LocalWorkers(NamedTuple):
 
 
 class ProviderPlugin(Protocol):
-    """The base class of a provider's plugins, which override what they need. They register messages with
-    `node.read`."""
+    """The base class of a provider's plugins. A plugin registers its message handlers with `node.read`."""
 
     def wrap(self, engine: Engine, offer: Offer) -> Engine:
         """Return the engine that runs all tasks after the self-test, which may wrap `engine`."""

@@ -34,8 +34,7 @@ time, because the store does not have those yet."""
 UNNAMED_DAYS_MIN = 2
 """The minimum retention of an upload that no machine refers to yet, even if a role's retention is shorter."""
 TICK_PAUSE_MS = 50
-"""The shortest time between two ticks of one machine. It prevents a busy loop if a tick leaves the deadline
-unchanged."""
+"""The shortest time between two ticks of one machine, to avoid a busy loop if a tick does not move the deadline."""
 
 
 class Needs(NamedTuple):

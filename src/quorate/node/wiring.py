@@ -147,8 +147,7 @@ def build(config: NodeConfig) -> Node:
 
 
 def _makes_copies(config: NodeConfig) -> bool:
-    """Return whether to copy the ledger and jobs to peers. A local network has one disk, so it does so only to
-    measure."""
+    """Return whether to copy the ledger and jobs to peers. A local network does so only for benchmarks."""
     return not is_local(config.home) or os.environ.get("QUORATE_LOCAL_COPIES") == "1"
 
 
@@ -325,7 +324,7 @@ def _resources_on_ray(config: NodeConfig, node: Node, seal_key: SealKey, setting
 def _authority(config: NodeConfig, node: Node) -> AuthorityRole:
     home, endpoint = Path(config.home), parse_endpoint(config.desk, "desk")
     certifier = Authority(TlsKey.from_pem(read_secret(home / "authority.key")), _read_pem(home / "authority.pem"))
-    # Give new members a founder's own ledger address. Other governors' `connect` addresses may be gone by now.
+    # Only founders pass on `connect`, which starts with their own ledger. Another governor's peer may be gone.
     ledger_addresses = config.connect if node.node_id == node.genesis.joining.authority else ()
     if node.node_id in node.genesis.joining.governors:
         ledger_addresses = config.connect[:1]

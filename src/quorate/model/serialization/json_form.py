@@ -92,8 +92,7 @@ def _converter_for(kind: Any, reads: bool) -> _Converter:
 
 
 def _build_converter(info: inspect.Type, path: str, reads: bool) -> _Converter | None:
-    """Return the converter for a field of this type, from JSON if `reads` and else to JSON, or None if it needs
-    none."""
+    """Return a field's converter (from JSON if `reads`, else to JSON), or None if its type needs none."""
     match info:
         case inspect.Metadata():
             return _build_converter(info.type, path, reads)

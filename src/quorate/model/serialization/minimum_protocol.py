@@ -12,8 +12,7 @@ from quorate.model.serialization.cbor_layout import described, later_fields
 
 
 def protocol_of(item: object) -> int:
-    """Return the oldest protocol that has `item`. Values nested as bytes are ignored; their own decoding checks
-    them."""
+    """Return the oldest protocol that has `item`. Values nested as bytes are checked when they are decoded."""
     if isinstance(item, tuple):
         return max(map(protocol_of, item), default=OLDEST)
     if not isinstance(item, msgspec.Struct):

@@ -87,8 +87,7 @@ class ReadServed(Value, frozen=True, tag="read_served"):
 
 
 class ReadPassed(Value, frozen=True, tag="read_passed"):
-    """A member declines a read. The reason `unknown` means that it lacks that state; `site`, that the site is
-    static."""
+    """A member's refusal of a read. `unknown`: it lacks the requested state. `site`: use `AskSitePieces` instead."""
 
     nonce: Bytes32
     reason: PassReason
