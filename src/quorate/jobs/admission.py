@@ -53,10 +53,7 @@ def compute_network_id(genesis: Genesis) -> Digest:
 
 
 def _check_network(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    """Raise InvalidField if the job was created for another network than the one that `genesis` defines.
-
-    `now_ms` is unused: all checks of a job have this signature.
-    """
+    """Raise InvalidField if the job was created for a different network than the one that `genesis` defines."""
     expected = compute_network_id(genesis)
     if job.core.network != expected:
         raise InvalidField(
@@ -68,10 +65,7 @@ def _check_network(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 
 def _check_features(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    """Raise a UserError if the job requests a feature that this release or this network does not support.
-
-    `now_ms` is unused: all checks of a job have this signature.
-    """
+    """Raise a UserError if the job requests a feature that this release or this network does not support."""
     core = job.core
     # Each lookup raises an error for a name that its registry does not have.
     kind_of(core.program)
@@ -110,10 +104,7 @@ def _build_unsupported_error(feature: str, field: str, fix: str) -> PolicyRefuse
 
 
 def _check_limits(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    """Raise AboveCap or TooLarge if the job exceeds the network's caps, or the memory limit for its kind of program.
-
-    `now_ms` is unused: all checks of a job have this signature.
-    """
+    """Raise AboveCap or TooLarge if the job exceeds the network's caps, or the memory limit for its kind of program."""
     check_caps(job, genesis)
     asked_bytes = job.core.limits.memory_bytes
     most_bytes = LIMITS_MAX.memory_bytes
@@ -129,11 +120,8 @@ def _check_limits(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 
 def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    """Raise a UserError if the job's options contradict each other, its WebAssembly tier, its kind of program or what
-    the network supports.
-
-    `now_ms` is unused: all checks of a job have this signature.
-    """
+    """Raise a UserError if the job's options conflict with each other, its WebAssembly tier, its kind of program or the
+    network's capabilities."""
     core = job.core
     tier_limits = TIER_LIMITS.get(core.program.wasm_tier)
     for name, limit in zip(("memory_bytes", "fuel", "run_ms"), tier_limits or (), strict=False):
@@ -158,8 +146,9 @@ def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 
 def _check_proving_options(job: Job) -> None:
-    """Raise a UserError unless the job has a proving timeout exactly if it requests a cryptographic proof of its run.
-    Such a job must also be one that can be proved.
+    """Raise a UserError if the job's proving timeout does not match its proof method.
+
+    A job must have this timeout if and only if it requests a cryptographic proof, and must then also be provable.
     """
     core = job.core
     is_proved = method_of(core.proof).is_proved
@@ -292,8 +281,7 @@ def _check_demands(job: Job, genesis: Genesis) -> None:
             fix="use another network, or omit require_post_quantum to accept classical signatures",
         )
     own = {core.requester, core.node} & set(trust_of(genesis).signers)
-    # Whoever signs the ledger's checkpoints could forge the evidence of its own job, so the user must allow this by
-    # name.
+    # The signer of the ledger's checkpoints could forge the evidence of its own job, so the user must opt in.
     if own and OWN_SEQUENCER not in core.demands.allow:
         raise PolicyRefused(
             "the requester or its node also orders the ledger, so the ledger is not independent of this job's "
@@ -337,10 +325,8 @@ def _check_dates(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 
 def _check_keys(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    """Raise a UserError if the job's input parts, encryption keys or commitments (hashes) do not fit its privacy tier.
-
-    `now_ms` is unused: all checks of a job have this signature.
-    """
+    """Raise a UserError if the job's input parts, encryption keys or commitments (hashes) do not fit its privacy
+    tier."""
     tier = tier_of(job.core)
     if job.parts and not tier.is_joint:
         raise InvalidField(

@@ -20,12 +20,10 @@ LARGE_BODIES_MAX = 8
 
 
 class _DecodeCache(dict[bytes, V]):
-    """Decoded values by their encoding. A job looks up its bodies hundreds of times, and a `dict` finds them without
-    running any Python code.
-    """
+    """A cache of decoded values, keyed by their encoded bytes. It subclasses `dict` because a job looks up its bodies
+    hundreds of times, and a hit then runs no Python code."""
 
     def __init__(self, kind: type[V]) -> None:
-        """Create an empty cache for decoded values of type `kind`."""
         self._kind = kind
         self._oldest_first = deque[bytes]()
         self._large = lru_cache(LARGE_BODIES_MAX)(partial(decode, kind=kind))
@@ -56,8 +54,8 @@ _checkpoint_of = create_cached_decoder(Checkpoint)
 
 
 def find_funding_protocol(escrow: Proven) -> int:
-    """Return the protocol of the block that opened a job's escrow, or the channel that pays it.
+    """Return the protocol version of the block that opened a job's escrow, or the payment channel that pays for it.
 
-    It is the same for every member of the job, also if the network is upgraded while the job runs.
+    All members of the job get the same version, even if the network is upgraded while the job runs.
     """
     return _checkpoint_of(escrow.checkpoints[0].body).protocol

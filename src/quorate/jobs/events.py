@@ -1,4 +1,4 @@
-"""Events that both state machines of a job handle: the one on the requester's node, and the member's lease."""
+"""Events that both state machines of a job handle: the requester's and the cohort member's."""
 
 from __future__ import annotations
 
@@ -46,4 +46,5 @@ class Restarted(msgspec.Struct, frozen=True):
 
 
 class Abandoned(msgspec.Struct, frozen=True):
-    """The state comes from a backup. The node may have signed more since, so it must decide nothing in this job."""
+    """The node's state was restored from a backup. The node may have signed messages after the backup was taken, so it
+    must make no further decisions in this job."""

@@ -87,7 +87,7 @@ def _describe_member(past: Round, slot: Slot) -> Member:
 def list_setbacks(state: JobState) -> tuple[str, ...]:
     """Return what went wrong with each provider in the job's last round that did not vote for the accepted result.
 
-    Each phrase has the provider as its subject, such as "did not answer". A job without an accepted result has none.
+    Each phrase has the provider as its subject, such as "did not answer". Return () if no result was accepted.
     """
     last = state.current.tally if state.accepted else None
     if last is None:

@@ -1,5 +1,4 @@
-"""Decides which jobs can return large files, and how long a member may take to seal them
-(docs/adr/jobs.md)."""
+"""Decides which jobs can return large files, and how long a provider may take to encrypt them (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 
@@ -13,7 +12,7 @@ from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_of
 
 SEALED_BYTES_PER_MS = 16 * KIB
-"""The speed at which even a member with a slow disk seals large files."""
+"""The encryption speed that even a provider with a slow disk is assumed to reach."""
 
 
 def supports_large_results(program: Program, elements: int, tier: Tier) -> bool:

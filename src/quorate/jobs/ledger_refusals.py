@@ -57,13 +57,13 @@ _WORDS: dict[str, tuple[str, str]] = {
     Status.TREASURY_EMPTY: ("the treasury has too few credits", _EMPTY),
     Status.QUOTA_USED: ("this account has reached its hourly limit for such transactions", "try again in an hour"),
 }
-"""The reason and the fix for each status code. The other codes are readable once their underscores are spaces."""
+"""The reason and the fix for each status code. Any other code is shown with spaces in place of its underscores."""
 
 
 def describe_refusal(status: str, detail: str = "") -> tuple[str, str]:
-    """Return (reason, fix), in words for people, for the `status` code with which the ledger refused a transaction.
+    """Return a readable (reason, fix) for the `status` code with which the ledger refused a transaction.
 
-    The fix is empty if none is known. `detail` is the ledger's own addition, which follows the reason in parentheses.
+    The fix is empty if none is known. `detail` is further text from the ledger, which is appended in parentheses.
     """
     why, fix = _WORDS.get(status, (status.replace("_", " "), ""))
     return f"{why} ({detail})" if detail else why, fix
@@ -97,7 +97,7 @@ def advise_getting_credits(name: str) -> str:
     )
 
 
-# Why a ledger accepts no work. Each text is sent as the `detail` of an `Answer`, which has at most 128 characters.
+# Reasons why a ledger accepts no work. Each is sent as `Answer.detail`, which is limited to 128 characters.
 
 
 def describe_clock_jump(leap_ms: int) -> str:

@@ -64,7 +64,7 @@ def list_preemptible_prices(core: JobCore, offers: Sequence[OfferLine]) -> tuple
             note="for each minute of one machine, used or not",
         ),
     )
-    return lines[1:] if kind_of(core.program).has_wheels else lines  # a native script cannot save
+    return lines[1:] if kind_of(core.program).has_wheels else lines  # a native script cannot save its progress
 
 
 def reprice_listings(core: JobCore, listings: Sequence[Listing]) -> Sequence[Listing]:

@@ -1,7 +1,7 @@
 """Quotes a job before anything is spent: its cost, who would see what, and how it could go wrong.
 
-The quote uses the match that the job would get now, so its numbers are those of the real roster. It lists every privacy
-tier with its price, and every proof method.
+The quote runs the real matching step, so its numbers are those of the providers that the job would get now. It lists
+every privacy tier with its price, and every proof method.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ _ANY_CUT = SplitTerms(
     delta_ppb=0,
     follows=b"",
 )
-"""Prices follow from the limits of a job, so where a model is cut does not change them."""
+"""Placeholder terms for pricing the split tier. Prices depend on a job's limits, not on where the model is cut."""
 
 
 def build_quote(
@@ -103,7 +103,7 @@ def build_quote(
     colluders_per_mille: int,
     program: bytes = b"",
 ) -> Quote:
-    """Return the quote for the job in `asked`: its cost, who could see its data, and the odds of a wrong result.
+    """Return the quote for the requested job: its cost, who could see its data, and the odds of a wrong result.
 
     `found` is the result of looking for providers; if there are none, the quote has an error and no prices. `offers`
     contains at least the offers of those providers. `colluders_per_mille` is the share of operators that are assumed to
@@ -176,10 +176,9 @@ def build_local_quote(core: JobCore) -> Quote:
 
 
 def _describe_checks(core: JobCore) -> tuple[str, ...]:
-    """Return the sentences of a quote that explain how the owner checks the result by running the job again, and what
-    that costs.
+    """Return sentences on how the owner verifies the result by rerunning the job, and what that costs.
 
-    Other proof methods have none.
+    Return () if the job's proof method does not work that way.
     """
     method = method_of(core.proof)
     compared = kind_of(core.program).compared(core.program)
@@ -254,10 +253,10 @@ def compute_minimum_price(prices: Prices, core: JobCore, meter: Meter) -> int:
 
 
 def compute_price_range(core: JobCore, proof: Proof, offers: Sequence[Offer], meter: Meter) -> tuple[int, int]:
-    """Return the least and the most that an accepted result of the job costs at these `offers`, in micro-credits.
+    """Return the minimum and maximum cost of an accepted result of the job at these `offers`, in micro-credits.
 
-    The least pays only as many providers as must agree under the method `proof`, and the cheapest ones. The most pays
-    every position, and the most expensive providers. `meter` has the time, bytes and proof that can be billed.
+    The minimum assumes the cheapest providers, and only as many as must agree under `proof`. The maximum assumes a full
+    cohort of the most expensive providers. `meter` has the time, bytes and proof that can be billed.
     """
     prices = [prices_for(core, offer) for offer in offers]
     method = method_of(proof)
@@ -339,7 +338,7 @@ def _convert_to_tier(core: JobCore, tier: Tier, roster: Sequence[Offer]) -> JobC
     )
 
 
-# Words
+# Descriptions
 # ----------------------------------------------------------------------------------------------------------------------
 
 
@@ -350,7 +349,7 @@ def _describe_visibility(core: JobCore) -> tuple[str, ...]:
     program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else unsealed
     if core.sealed_modules:
         program = SHOWN["sealed_program"] + (f" {ARGUMENTS_SEEN}" if core.arguments else "")
-    # The job on shares has no id yet when both are quoted.
+    # A split job is quoted with its preceding job on secret shares, whose id is still a placeholder of zeros.
     split = [line.replace(f"ran on shares, in job {'0' * 64}", "run on shares") for line in split_lines(core.split)]
     bidders = PRICE_CHOOSES if core.buy and core.buy.is_auction else ""
     wheels = WHEELS_SEEN if kind_of(core.program).has_wheels else ""
@@ -360,7 +359,7 @@ def _describe_visibility(core: JobCore) -> tuple[str, ...]:
 
 
 def _describe_price_bond(asked: MatchRequest, proof: Proof) -> tuple[str, ...]:
-    """Return the sentence about the bond that follows the price, or none if no jury could take that bond."""
+    """Return a sentence on how the providers' bond grows with their pay, or () if no jury could take that bond."""
     rules = rules_among([asked.protocol])
     jury = jury_proof(asked.genesis, replicas=proof.replicas, agreed=proof.replicas)
     if not rules.bonds_follow_price or jury is None or find_jury_obstacle(asked.job.core, encode(asked.job), rules):
@@ -417,12 +416,12 @@ def _describe_alternative(core: JobCore, name: ProofMethod) -> Setting:
 def list_purchase_modes(core: JobCore, quote: Quote, auction_per_mille: int) -> tuple[WayLine, ...]:
     """Return the modes in which the job can be bought now, each with its price. A mode that nobody sells has no row.
 
-    `auction_per_mille` is what the winners of this node's last auction bid, in thousandths of the standing prices.
+    `auction_per_mille` is what the winners of this node's last auction bid, in thousandths of the listed prices.
     """
     if quote.error or core.call or core.disputes or quote.session or not method_of(core.proof).is_bought:
         return ()
     if core.buy and (core.buy.hold != FIRM or core.buy.way == "friend"):
-        return ()  # this quote has the prices of its own way
+        return ()  # this quote's prices are specific to the chosen mode, so the other modes cannot be priced from them
     prices = (quote.least_micro, quote.most_micro)
     least, most = (-(-amount * auction_per_mille // 1000) for amount in prices)
     wait_ms = core.buy.answer_ms if core.buy else ANSWER_MS

@@ -1,16 +1,15 @@
-"""Moves settled rows of the ledger from memory to the store. A ledger keeps settled escrows for a day, and there may be
-millions.
+"""Moves settled rows of the ledger from memory to the store, because a day's settled escrows can number millions.
 
-Each job leaves two kinds of rows that never change again: the mark that the job had its escrow, and the settled escrow
-with its answers. The sequencer saves these rows with their block (`encode_rows`) and then removes them from the state
-(`evict_rows`). The tables of the state still find them in the archive. So the rules of the ledger see no difference,
-and the state depends only on its history:
+Each job leaves two rows that never change again: the marker that the job has had an escrow, and the settled escrow with
+the responses to its transactions. The sequencer saves these rows with their block (`encode_rows`) and then removes them
+from the state (`evict_rows`). The state's tables fall back to the archive on lookup, so the ledger's rules behave the
+same, and the state depends only on its history:
 
-* A row names the block that wrote it. When a block is applied, only rows of earlier blocks count. So a replay sees the
-  same rows as the first time, although later rows are in the store too.
-* A row says until when it counts. After that it is ignored, and the sequencer removes it some days later.
+* A row records the height of the block that wrote it. While a block is applied, only rows of earlier blocks are
+visible. So a replay reads the same rows as the first run, although later rows are in the store too.
+* A row records its expiry. After that it is ignored, and the sequencer deletes it some days later.
 * If a party of a settled escrow is slashed, the escrow returns to the state and stays there until it expires. Its
-  archived row does not change. This cannot fill the memory, because each time somebody loses a bond.
+archived row does not change. This cannot be abused to fill the memory, because it costs a bond each time.
 """
 
 from __future__ import annotations
@@ -53,9 +52,8 @@ _ENCODER = msgspec.msgpack.Encoder()
 
 
 def find_final_rows(state: State, events: Iterable[Value]) -> Iterator[Final]:
-    """Yield the job and escrow rows of the ledger that will never change again, and so can be moved to disk. `events`
-    are those of the block that led to `state`.
-    """
+    """Yield the job and escrow rows that became final in the block with these `events`, and so can be moved to disk.
+    `state` is the state after that block."""
     for event in events:
         if isinstance(event, EscrowOpened):
             yield Final("jobs", event.job, state.jobs[event.job])
@@ -64,9 +62,7 @@ def find_final_rows(state: State, events: Iterable[Value]) -> Iterator[Final]:
 
 
 def evict_rows(state: State, rows: Iterable[Final]) -> State:
-    """Return the state without the given rows, which must be in the archive. A row that has changed since stays in the
-    state.
-    """
+    """Return the state without the given rows, which must be archived. Keep any row that has changed since."""
     tables = {name: getattr(state, name) for name in _KINDS}
     for name, key, value in rows:
         if tables[name].get(key) is value:
@@ -82,7 +78,7 @@ class Archive:
         self._load = load
 
     def over(self, state: State, below: int) -> State:
-        """Return the state, with its tables also reading the archived rows of blocks below height `below`."""
+        """Return the state with tables that fall back to the archived rows of the blocks below height `below`."""
         oldest_ms = state.swept_hour * HOUR_MS
         tables = {name: getattr(state, name).over(partial(self._find, name, below, oldest_ms)) for name in _KINDS}
         return replace(state, **tables)
@@ -112,27 +108,20 @@ class Archive:
         return nodes
 
     def check(self, finals: Sequence[Final], height: int, tiles: Iterable[Tile]) -> None:
-        """Raise MalformedBytes unless the archive has everything that block `height` wrote.
-
-        `finals` are its finished job and escrow rows, and `tiles` its full runs of hashes of the event log.
-        """
+        """Raise MalformedBytes unless the archive has the final rows and the event log tiles of block `height`."""
         for kind, key, row in encode_rows(finals, height, tiles):
             if self._load(kind, key) != row:
                 raise MalformedBytes("an archived row in the ledger's store is missing or damaged", field=kind)
 
 
 def ignored_from_ms(stored: bytes) -> int:
-    """Return from when, in Unix milliseconds, the ledger no longer reads the archived row `stored`: the first full hour
-    after it expires.
-    """
+    """Return the Unix time in ms from which the ledger ignores an archived row: the first full hour after its
+    expiry."""
     return (_DATES.decode(stored)[1] // HOUR_MS + 1) * HOUR_MS
 
 
 def encode_rows(finals: Sequence[Final], height: int, tiles: Iterable[Tile]) -> Iterator[tuple[str, bytes, bytes]]:
-    """Yield the kind, key and value of each row to save with block `height`.
-
-    `finals` are the finished job and escrow rows, and `tiles` the full runs of hashes of the event log.
-    """
+    """Yield the kind, key and value to store for each final row and each event log tile of block `height`."""
     for row in finals:
         yield _KINDS[row.table], row.key, _encode_row(row, height)
     for tile in tiles:
@@ -145,7 +134,4 @@ def _encode_row(row: Final, height: int) -> bytes:
 
 
 def _tile_key(level: int, number: int) -> bytes:
-    """Return the storage key of a run of hashes in the event log's Merkle tree, from its level and its number in that
-    level.
-    """
     return level.to_bytes(1, "big") + number.to_bytes(8, "big")

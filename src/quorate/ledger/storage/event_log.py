@@ -1,13 +1,13 @@
-"""The log of events: an append-only Merkle tree as in RFC 6962 (section 2.1). Every checkpoint has its root.
+"""The ledger's event log: an append-only Merkle tree as in RFC 6962 (section 2.1). Every checkpoint contains its root.
 
 The log keeps the digests of all complete subtrees, level by level. So appending costs two hashes on average, and a path
 needs hashing only at the right edge. `crypto.merkle` verifies the paths and roots. The log has only digests, not the
 bytes of the events.
 
-Each level is cut into tiles. A full tile never changes. Once it is on disk, it can be removed from memory, and is
-loaded again when an old path is needed.
+Each level is divided into tiles of 256 hashes. A full tile never changes. Once it is on disk, it can be removed from
+memory, and is loaded again when an old path is needed.
 
-The log of an agent is the same tree with other hashes (`products/clauses/audit/log.py`).
+An agent's audit log uses the same tree with other hash functions (`products/clauses/audit/log.py`).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _OF_EVENTS = TreeHashes(event_leaf, node_digest, EMPTY_ROOT)
 
 
 class Tile(NamedTuple):
-    """A full tile: its level, its number from the left, and its nodes."""
+    """A run of 256 consecutive hashes (`nodes`) in one level of the tree. `number` counts tiles from the left."""
 
     level: int
     number: int
@@ -47,9 +47,7 @@ FindTile = Callable[[int, int], bytes]
 
 
 def _reject_missing_tile(level: int, number: int) -> bytes:
-    """Raise InvalidField, because a log without an archive cannot load hashes from disk. `level` and `number` locate
-    the requested run of hashes (tile) in the Merkle tree.
-    """
+    """Raise InvalidField. This is the default tile loader, for a log that has no archive."""
     raise InvalidField(
         f"tile {number} of level {level} of the ledger's event log (a block of its hashes) is not in memory, and the "
         "log has no archive",
@@ -66,7 +64,7 @@ class Journal:
         self._find_tile = find_tile
         self._levels: list[bytearray] = [bytearray()]
         self._away: list[int] = [0]
-        """How many nodes of each level are archived: always whole tiles."""
+        """The number of archived nodes in each level, which is always a multiple of the tile size."""
         self._size = 0
         self._edge: list[Digest | None] = []
         self._edge_size = -1
@@ -83,9 +81,7 @@ class Journal:
         return journal
 
     def edge(self) -> tuple[bytes, ...]:
-        """Return, for each level of the Merkle tree, the concatenated newest hashes that do not yet fill a tile (256
-        hashes, the unit of archiving). Snapshots store these.
-        """
+        """Return, for each level, the concatenated newest hashes that do not yet fill a tile. Snapshots store these."""
         levels = self._levels[: max(1, self._size.bit_length())]
         return tuple(bytes(nodes[len(nodes) - len(nodes) % _TILE_BYTES :]) for nodes in levels)
 
@@ -114,7 +110,8 @@ class Journal:
             self._levels[level] += node
 
     def truncate(self, size: int) -> None:
-        """Remove every event from index `size` on. Raise InvalidField if there are fewer, or if they are archived."""
+        """Keep only the first `size` events. Raise InvalidField if the log is shorter or an archived tile would
+        change."""
         least = max(away << level for level, away in enumerate(self._away))
         if not least <= size <= self._size:
             raise InvalidField(
@@ -128,16 +125,14 @@ class Journal:
         self._edge_size = -1
 
     def full_tiles(self) -> Iterator[Tile]:
-        """Yield the complete runs of 256 Merkle tree hashes (tiles) that are in memory and can be archived."""
+        """Yield the full tiles that are still in memory and can be archived."""
         for level, nodes in enumerate(self._levels):
             for start in range(0, len(nodes) - _TILE_BYTES + 1, _TILE_BYTES):
                 number = self._away[level] // TILE_NODES + start // _TILE_BYTES
                 yield Tile(level, number, bytes(nodes[start : start + _TILE_BYTES]))
 
     def put_away(self, size: int) -> None:
-        """Free the memory of the runs of 256 Merkle tree hashes (tiles) that were complete when the log had `size`
-        events. They must already be on disk.
-        """
+        """Evict from memory the tiles that were full when the log had `size` events. They must already be on disk."""
         for level, nodes in enumerate(self._levels):
             full = (size >> level) // TILE_NODES * TILE_NODES
             if full > self._away[level]:
@@ -208,9 +203,7 @@ class Journal:
         return tuple(siblings)
 
     def _get_node(self, level: int, index: int) -> Digest:
-        """Return the Merkle tree's hash at `index` of `level` (0 for the leaves), loading it from disk if it is
-        archived.
-        """
+        """Return the hash at `index` of `level` (0 for the leaves), loading it from disk if it is archived."""
         place = index - self._away[level]
         nodes = self._levels[level]
         if place < 0:

@@ -1,13 +1,13 @@
-"""A snapshot is the ledger after one block, so that a start needs only the blocks after it (docs/adr/ledger.md).
+"""Snapshots of the ledger's state after a block, so that startup replays only the later blocks (docs/adr/ledger.md).
 
     state, edge of the log ──pack──▶ content ──sign──▶ head        head, content ──load──▶ state, log
 
-Equal histories give equal content, byte for byte, in every process. The content has every field of the state that does
-not follow from the genesis, so a new field needs no change here. It does not have the rows and tiles of the archive.
-A later field of the state is left out at its default, so the snapshots of an earlier release keep their bytes.
+Equal histories give equal content, byte for byte, in every process. The content has every field of the state that is
+not derived from the genesis, so a new field needs no change here. It excludes the archived rows and event log hashes. A
+field is omitted while it has its default value, so adding a field does not change the bytes of older snapshots.
 
-The content is MessagePack, like the rows of the archive, because the rows of the state are no values of the protocol.
-It is decoded only after its signature was verified.
+The content is MessagePack, like the archive, because the state's rows are not protocol values (`Value`). It is decoded
+only after its signature has been verified.
 """
 
 from __future__ import annotations
@@ -40,8 +40,10 @@ _encode = msgspec.msgpack.encode
 
 
 class SnapshotHead(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a key of the ledger signs: the ledger after block `height` has the content with the digest `content`.
-    `block` is the digest of that block as it is stored. It tells two histories of one network apart."""
+    """The signed header of a snapshot. `content` is the digest of the ledger's encoded state after block `height`.
+
+    `block` is the digest of that block as it is stored. It distinguishes two histories of the same network.
+    """
 
     height: Count
     time_ms: Count
@@ -54,8 +56,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 def pack_snapshot(state: State, edge: Sequence[bytes]) -> bytes:
     """Encode the ledger's state as the content of a snapshot. `edge` has the newest hashes of the event log
-    (`Journal.edge`). The archived rows must have left `state` (`archive.evict_rows`).
-    """
+    (`Journal.edge`). Archived rows must already be removed from `state` (`archive.evict_rows`)."""
     left_out = {name for name, default in _DEFAULTS.items() if getattr(state, name) == default}
     return _encode(({name: _pack_field(getattr(state, name)) for name in sorted(_FIELDS.keys() - left_out)}, edge))
 
@@ -69,7 +70,7 @@ def _pack_field(value: object) -> object:
 
 
 def _normalise_row(row: object) -> object:
-    """Return the row with its sets as sorted lists. Its maps are in the order of a roster or of a draw already."""
+    """Return the row with its sets as sorted lists. Its maps already have a fixed order: that of a roster or a draw."""
     match row:
         case RosterRecord():
             return _sort_sets(row)
@@ -115,10 +116,10 @@ def _digest_head(head: SnapshotHead) -> Digest:
 
 
 def read_head(data: bytes, genesis: Genesis, *own: KeyBundle) -> SnapshotHead:
-    """Decode and verify the head of a snapshot.
+    """Decode and verify the header of a snapshot.
 
-    Raise MalformedBytes or BadSignature unless a ledger key of the genesis, or one of `own`, signed it for this
-    network.
+    Raise MalformedBytes or BadSignature unless it was signed for this network by a ledger key listed in the genesis, or
+    by one of the additional keys in `own`.
     """
     if len(data) > HEAD_BYTES_MAX:
         raise MalformedBytes(
