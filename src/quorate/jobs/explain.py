@@ -74,13 +74,13 @@ def _describe_member(past: Round, slot: Slot) -> Member:
 
     `past` is a round (one attempt to run the job), and `slot` is the provider's record in it.
     """
-    heard = (
+    messages = (
         ("opening", slot.opening is not None),
         ("commit", slot.commit is not None),
         ("started", bool(slot.started_ms)),
         ("ack", slot.ack is not None),
     )
-    latest = slot.gone or next((word for word, is_received in heard if is_received), "nothing")
+    latest = slot.gone or next((word for word, is_received in messages if is_received), "nothing")
     return Member(node=slot.member.hex(), round=past.number, said=latest, holds=not slot.gone)
 
 

@@ -39,11 +39,11 @@ def require_returnable_output(core: JobCore) -> None:
             "only a single native job that is sealed or public can return large files",
             field="output_bytes",
             limit=f"{INLINE_TOTAL_BYTES_MAX // MIB} MiB",
-            fix=f"lower --output-kib to {INLINE_TOTAL_BYTES_MAX // KIB}, or {_advise_shape(core)}",
+            fix=f"lower --output-kib to {INLINE_TOTAL_BYTES_MAX // KIB}, or {_suggest_options(core)}",
         )
 
 
-def _advise_shape(core: JobCore) -> str:
+def _suggest_options(core: JobCore) -> str:
     """Return advice for an error message: which options to change so that the job could return files above 64 MiB."""
     if core.is_array:
         return "submit single jobs"

@@ -9,9 +9,9 @@ from quorate.model.units import DAY_MS, HOUR_MS
 
 FIX = "; fix: "
 SET_CLOCK = "correct this machine's clock; if it is right, check the ledger's clock with quorate node status"
-_ITS_CLOCK = "its clock "
-_EMPTY = "send credits to the account that quorate network governors shows"
-_WORDS: dict[str, tuple[str, str]] = {
+_CLOCK_PREFIX = "its clock "
+_FUND_TREASURY = "send credits to the account that quorate network governors shows"
+_MESSAGES: dict[str, tuple[str, str]] = {
     Status.WRONG_NETWORK: (
         "the transaction was created for another network",
         "check that QUORATE_HOME is the home directory for this network",
@@ -54,7 +54,7 @@ _WORDS: dict[str, tuple[str, str]] = {
     Status.BUDGET_TOO_LOW: ("the job may cost more than its budget", "increase --budget"),
     Status.BALANCE_TOO_LOW: ("the account has too few free credits", "check the balance with quorate account"),
     Status.STAKE_TOO_LOW: ("the stake is too small", "add stake with quorate stake add N"),
-    Status.TREASURY_EMPTY: ("the treasury has too few credits", _EMPTY),
+    Status.TREASURY_EMPTY: ("the treasury has too few credits", _FUND_TREASURY),
     Status.QUOTA_USED: ("this account has reached its hourly limit for such transactions", "try again in an hour"),
 }
 """The reason and the fix for each status code. Any other code is shown with spaces in place of its underscores."""
@@ -65,7 +65,7 @@ def describe_refusal(status: str, detail: str = "") -> tuple[str, str]:
 
     The fix is empty if none is known. `detail` is further text from the ledger, which is appended in parentheses.
     """
-    why, fix = _WORDS.get(status, (status.replace("_", " "), ""))
+    why, fix = _MESSAGES.get(status, (status.replace("_", " "), ""))
     return f"{why} ({detail})" if detail else why, fix
 
 
@@ -105,7 +105,7 @@ def describe_clock_jump(leap_ms: int) -> str:
     `leap_ms` milliseconds.
     """
     fix = "correct it; if it is right, run quorate ledger confirm-clock on its machine"
-    return f"{_ITS_CLOCK}has jumped {_format_duration(leap_ms)} ahead{FIX}{fix}"
+    return f"{_CLOCK_PREFIX}has jumped {_format_duration(leap_ms)} ahead{FIX}{fix}"
 
 
 def describe_clock_lag(behind_ms: int) -> str:
@@ -113,7 +113,7 @@ def describe_clock_lag(behind_ms: int) -> str:
     milliseconds earlier than its last block.
     """
     fix = "correct it; if it is right, the block is dated ahead, so wait that long"
-    return f"{_ITS_CLOCK}is {_format_duration(behind_ms)} behind its last block{FIX}{fix}"
+    return f"{_CLOCK_PREFIX}is {_format_duration(behind_ms)} behind its last block{FIX}{fix}"
 
 
 def is_about_clock(detail: str) -> bool:
@@ -121,7 +121,7 @@ def is_about_clock(detail: str) -> bool:
 
     Other releases send and match this prefix too.
     """
-    return detail.startswith(_ITS_CLOCK)
+    return detail.startswith(_CLOCK_PREFIX)
 
 
 def build_unavailable_error(detail: str, field: str = "ledger") -> errors.QuorateError:

@@ -43,8 +43,8 @@ def list_preemptible_prices(core: JobCore, offers: Sequence[OfferLine]) -> tuple
     """
     if core.privacy or core.program.function or method_of(core.proof).is_proved or not offers:
         return ()
-    runs = min(offer.least_micro for offer in offers), max(offer.most_micro for offer in offers)
-    least, most = (-(-amount * STOPPABLE_PER_MILLE // 1000) for amount in runs)
+    price_range = min(offer.least_micro for offer in offers), max(offer.most_micro for offer in offers)
+    least, most = (-(-amount * STOPPABLE_PER_MILLE // 1000) for amount in price_range)
     minutes = sorted(minute_micro(prices_of(mega_fuel=offer.per_mega_fuel_micro)) for offer in offers)
     lines = (
         WayLine(

@@ -97,7 +97,7 @@ _ANY_CUT = SplitTerms(
 
 
 def build_quote(
-    asked: MatchRequest,
+    request: MatchRequest,
     found: Match | NoMatch,
     offers: Mapping[NodeId, Offer],
     colluders_per_mille: int,
@@ -109,9 +109,9 @@ def build_quote(
     contains at least the offers of those providers. `colluders_per_mille` is the share of operators that are assumed to
     collude, in thousandths. `program` is the encoded computation of a job on secret shares.
     """
-    core = asked.job.core
-    proof = method_of(asked.job.core.proof).agreed(asked.genesis)
-    meter = meter_of(asked.job)
+    core = request.job.core
+    proof = method_of(request.job.core.proof).agreed(request.genesis)
+    meter = meter_of(request.job)
     session = tier_of(core).public.session(core, program)
     listed = [] if isinstance(found, NoMatch) else [offers[entry.provider] for entry in found.roster.entries]
     common: dict[str, Any] = {
@@ -135,7 +135,7 @@ def build_quote(
         common["who_sees"] += (on_ray,)
     if terms.pays_split_vote:
         common["sentences"] += (SPLIT_IS_PAID,)
-    common["sentences"] += _describe_price_bond(asked, terms.proof)
+    common["sentences"] += _describe_price_bond(request, terms.proof)
     if session:
         odds_ppb, sentence = estimate_collusion(found.roster, terms, core.demands, colluders_per_mille)
         common["session"] = replace(session, odds_ppb=odds_ppb, sentence=sentence)
@@ -152,8 +152,8 @@ def build_quote(
         proving_most_micro=most - run_most,
         attempts_micro=spend - method_of(terms.proof).places * terms.price_max_micro,
         bond_micro=terms.bond_micro,
-        surety_micro=surety_micro(core, asked.genesis),
-        bond_fees_micro=fees_micro(core, asked.genesis, terms),
+        surety_micro=surety_micro(core, request.genesis),
+        bond_fees_micro=fees_micro(core, request.genesis, terms),
         escrow_micro=escrow_micro(terms),
         rounds=terms.rounds,
         reserves=terms.reserves,
@@ -289,8 +289,8 @@ def _price_tier(core: JobCore, tier: Tier, proof: Proof, roster: Sequence[Offer]
     try:
         other = core if is_chosen else _convert_to_tier(core, tier, roster)
         require_compatible_options(other)
-    except UserError as fault:
-        why_not = fault.message
+    except UserError as error:
+        why_not = error.message
     else:
         fitting = [offer for offer in roster if not misfit(other, offer)]
         if tier.follows_shares:
@@ -358,11 +358,11 @@ def _describe_visibility(core: JobCore) -> tuple[str, ...]:
     return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, wheels, sets, bidders)))
 
 
-def _describe_price_bond(asked: MatchRequest, proof: Proof) -> tuple[str, ...]:
+def _describe_price_bond(request: MatchRequest, proof: Proof) -> tuple[str, ...]:
     """Return a sentence on how the providers' bond grows with their pay, or () if no jury could take that bond."""
-    rules = rules_among([asked.protocol])
-    jury = jury_proof(asked.genesis, replicas=proof.replicas, agreed=proof.replicas)
-    if not rules.bonds_follow_price or jury is None or find_jury_obstacle(asked.job.core, encode(asked.job), rules):
+    rules = rules_among([request.protocol])
+    jury = jury_proof(request.genesis, replicas=proof.replicas, agreed=proof.replicas)
+    if not rules.bonds_follow_price or jury is None or find_jury_obstacle(request.job.core, encode(request.job), rules):
         return ()
     return (
         f"If you dispute the result and a jury refutes it, the bond of each provider rises to {BOND_PER_PAY} times its "
@@ -408,8 +408,8 @@ def _describe_alternative(core: JobCore, name: ProofMethod) -> Setting:
     proof = methods.choose_proof(name, 3 if "replication" in method.options else None)
     try:
         require_compatible_options(replace(core, proof=proof))
-    except UserError as fault:
-        return Setting(name, "not for this job", fault.message)
+    except UserError as error:
+        return Setting(name, "not for this job", error.message)
     return Setting(name, "available", method.summary)
 
 

@@ -31,7 +31,7 @@ def event_leaf(event: bytes) -> Digest:
     return digest(EVENT_DOMAIN, event)
 
 
-_OF_EVENTS = TreeHashes(event_leaf, node_digest, EMPTY_ROOT)
+_EVENT_HASHES = TreeHashes(event_leaf, node_digest, EMPTY_ROOT)
 
 
 class Tile(NamedTuple):
@@ -59,11 +59,11 @@ def _reject_missing_tile(level: int, number: int) -> bytes:
 class Journal:
     """An append-only Merkle log of events. `truncate` removes events that could not be saved."""
 
-    def __init__(self, find_tile: FindTile = _reject_missing_tile, hashes: TreeHashes = _OF_EVENTS) -> None:
+    def __init__(self, find_tile: FindTile = _reject_missing_tile, hashes: TreeHashes = _EVENT_HASHES) -> None:
         self._hashes = hashes
         self._find_tile = find_tile
         self._levels: list[bytearray] = [bytearray()]
-        self._away: list[int] = [0]
+        self._archived: list[int] = [0]
         """The number of archived nodes in each level, which is always a multiple of the tile size."""
         self._size = 0
         self._edge: list[Digest | None] = []
@@ -77,7 +77,7 @@ class Journal:
         journal = cls(find_tile)
         journal._size = size
         journal._levels = [bytearray(nodes) for nodes in edge]
-        journal._away = [(size >> level) // TILE_NODES * TILE_NODES for level in range(len(edge))]
+        journal._archived = [(size >> level) // TILE_NODES * TILE_NODES for level in range(len(edge))]
         return journal
 
     def edge(self) -> tuple[bytes, ...]:
@@ -106,21 +106,21 @@ class Journal:
             level = level + 1
             if level == len(self._levels):
                 self._levels.append(bytearray())
-                self._away.append(0)
+                self._archived.append(0)
             self._levels[level] += node
 
     def truncate(self, size: int) -> None:
         """Keep only the first `size` events. Raise InvalidField if the log is shorter or an archived tile would
         change."""
-        least = max(away << level for level, away in enumerate(self._away))
-        if not least <= size <= self._size:
+        size_min = max(archived << level for level, archived in enumerate(self._archived))
+        if not size_min <= size <= self._size:
             raise InvalidField(
                 f"the ledger's event log cannot be truncated to {size} entries",
                 field="size",
-                limit=f"{least} to {self._size}",
+                limit=f"{size_min} to {self._size}",
             )
         for level, nodes in enumerate(self._levels):
-            del nodes[((size >> level) - self._away[level]) * DIGEST_BYTES :]
+            del nodes[((size >> level) - self._archived[level]) * DIGEST_BYTES :]
         self._size = size
         self._edge_size = -1
 
@@ -128,16 +128,16 @@ class Journal:
         """Yield the full tiles that are still in memory and can be archived."""
         for level, nodes in enumerate(self._levels):
             for start in range(0, len(nodes) - _TILE_BYTES + 1, _TILE_BYTES):
-                number = self._away[level] // TILE_NODES + start // _TILE_BYTES
+                number = self._archived[level] // TILE_NODES + start // _TILE_BYTES
                 yield Tile(level, number, bytes(nodes[start : start + _TILE_BYTES]))
 
     def put_away(self, size: int) -> None:
         """Evict from memory the tiles that were full when the log had `size` events. They must already be on disk."""
         for level, nodes in enumerate(self._levels):
             full = (size >> level) // TILE_NODES * TILE_NODES
-            if full > self._away[level]:
-                del nodes[: (full - self._away[level]) * DIGEST_BYTES]
-                self._away[level] = full
+            if full > self._archived[level]:
+                del nodes[: (full - self._archived[level]) * DIGEST_BYTES]
+                self._archived[level] = full
 
     def root(self, size: int | None = None) -> Digest:
         """Return the root of the current log, or the root that it had with `size` events."""
@@ -204,12 +204,12 @@ class Journal:
 
     def _get_node(self, level: int, index: int) -> Digest:
         """Return the hash at `index` of `level` (0 for the leaves), loading it from disk if it is archived."""
-        place = index - self._away[level]
+        offset = index - self._archived[level]
         nodes = self._levels[level]
-        if place < 0:
-            number, place = divmod(index, TILE_NODES)
-            return Digest(self._find_tile(level, number)[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES])
-        return Digest(bytes(nodes[place * DIGEST_BYTES : (place + 1) * DIGEST_BYTES]))
+        if offset < 0:
+            number, offset = divmod(index, TILE_NODES)
+            return Digest(self._find_tile(level, number)[offset * DIGEST_BYTES : (offset + 1) * DIGEST_BYTES])
+        return Digest(bytes(nodes[offset * DIGEST_BYTES : (offset + 1) * DIGEST_BYTES]))
 
     def _compute_right_edge(self, size: int) -> list[Digest | None]:
         """Return, for each level of the Merkle tree of `size` events, the hash of the incomplete subtree at its right

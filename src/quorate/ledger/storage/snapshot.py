@@ -33,8 +33,8 @@ from quorate.model.units import KIB, Count, Digest, Hash, Node
 DOMAIN = "ledger snapshot"
 HEAD_BYTES_MAX = 16 * KIB
 
-_OF_GENESIS = ("network", "genesis", "sequencers", "supply_micro", "past")
-_FIELDS = {name: kind for name, kind in get_type_hints(State).items() if name not in _OF_GENESIS}
+_GENESIS_FIELDS = ("network", "genesis", "sequencers", "supply_micro", "past")
+_FIELDS = {name: kind for name, kind in get_type_hints(State).items() if name not in _GENESIS_FIELDS}
 _DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(State) if not field.required}
 _encode = msgspec.msgpack.encode
 
