@@ -340,7 +340,7 @@ class Requester(Role):
         self.event_recorder.changed(state, turn)
         if state.ended_ms:
             turn.put(self.unsaved_ends, state.job_id, state)
-        # Report the result without waiting until the two messages of its settlement are signed.
+        # Wake the waiting users right after the save, without waiting for the settlement's two signatures.
         (turn.answers if state.stage == "settling" else turn.after).append(partial(self._state_saved, state))
 
     def _state_saved(self, state: JobState) -> None:

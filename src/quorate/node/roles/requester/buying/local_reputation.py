@@ -83,8 +83,7 @@ class LocalReputation:
 
     def _should_count(self, slot: Slot, lesson: Lesson) -> bool:
         """Return whether a member's outcome affects its score. Jobs that it misses together count as one, so that a
-        brief outage does not bar it for days. Its successes in that batch do not count, lest they hide many
-        failures."""
+        brief outage does not bar it for days. Its successes in that batch are ignored, or they could hide failures."""
         is_absent = slot.opening is None and not slot.refuted
         if slot.assigned_ms <= self._absence_counted_ms.get(slot.member, -1):
             return not is_absent and lesson != "good"
