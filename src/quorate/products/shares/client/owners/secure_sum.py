@@ -1,4 +1,4 @@
-"""Implements the kernel's `SecureSum` with the proposal of an average. No number is rounded or scaled down."""
+"""Implements the `SecureSum` interface with a proposal for an average. No number is rounded or scaled down."""
 
 from __future__ import annotations
 

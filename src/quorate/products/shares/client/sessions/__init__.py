@@ -1,1 +1,1 @@
-"""Jobs on shares from their submission on: retries, results and blame. Begin at `job_hook`."""
+"""The client's handling of submitted jobs on shares: retries, results and blame. Start reading at `job_hook`."""

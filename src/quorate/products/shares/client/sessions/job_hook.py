@@ -1,7 +1,7 @@
-"""The client's steps for a job on shares: it saves plan and places, and tries again if the session has failed.
+"""The client's hook for jobs on shares. It saves the plan and the drawn members, and retries a failed session.
 
-No member of a session can be replaced, because its share would then have two holders. So a new attempt is a new job,
-with fresh shares and its own budget. Only the client can make one.
+No member of a session can be replaced, because its share would then have two holders. So each attempt is a new job,
+with fresh shares and its own budget, and only the client can start it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.privacy.tier import JobKeys, SealedJob
 from quorate.products.shares.client.sessions.results import OwnSessions
 
 RETURN_S = 30
-"""How long a new attempt waits for enough operators. One that died may be starting again."""
+"""How long a new attempt waits for enough operators. An operator that crashed may be restarting."""
 
 
 class SharesHook(JobHook):
@@ -34,7 +34,7 @@ class SharesHook(JobHook):
         self._keyring = keyring
 
     async def run(self, client: RunsJobs, draft: Draft, attempts: int, submitted: OnSubmitted | None) -> Result:
-        """The result, once it is paid for. Raises SessionFailed if all attempts fail."""
+        """Run the job, and return its result once it is settled. Raises SessionFailed if all attempts fail."""
         job = await client.submit(draft)
         made = 1
         while True:
@@ -53,7 +53,7 @@ class SharesHook(JobHook):
                 raise SessionFailed(f"{what}; now {fault.message}", field="job", fix=fix) from None
 
     def prepare(self, draft: Draft) -> Draft:
-        """Who has given a wrong share gets no more shares, unless the user names the operators."""
+        """Exclude operators that returned a wrong share before, unless the user lists the operators."""
         if draft.demands.operators:
             return draft
         shunned = dict.fromkeys((*draft.demands.shunned, *sorted(self._keyring.shunned())))
@@ -71,7 +71,7 @@ class SharesHook(JobHook):
 
 
 async def _result(client: RunsJobs, job: str) -> Result:
-    """A job that has failed may be settled only after a window of the ledger. The next attempt does not wait for it."""
+    """Wait for the settled result. Raise a failure at once, because its settlement may wait for a ledger timeout."""
     result = await client.wait(job, final=False)
     result.arrays()
     return result if result.outcome.settlement else await client.wait(job)

@@ -1,7 +1,7 @@
-"""The steps that the client does after the result is opened: division, roots, logarithms, solving.
+"""The steps that the client computes on the revealed outputs of a plan: division, roots, logarithms, linear systems.
 
-They are plain data, kept beside the keys of the job, so that another process can finish it. A step names a function
-of a fixed table. Small arrays are computed in fractions, so a difference of large sums loses nothing.
+The steps are plain data, stored with the job's keys, so another process can finish the job. Each names a function in
+`ON_CLIENT`. Small arrays are computed in fractions, so a difference of large sums loses no precision.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from quorate.guest.values import pack, unpack
 EXACT_ELEMENTS_MAX = 4096
 EXACT_EQUATIONS_MAX = 24
 EXACT_BITS_MAX = 4096
-"""A loop can double the digits of a fraction in each turn. A longer one becomes a float."""
+"""A fraction with more bits becomes a float, because a loop can double its length in each iteration."""
 _DENOMINATOR_MAX = 10**6
 
 
 class Earlier(NamedTuple):
-    """In a step or in the result: the value of an output of the plan, or of a step before."""
+    """A reference from a step or the result to an earlier value: an output of the plan, or a previous step."""
 
     number: int
 
 
 def fraction_of(number: Any) -> Fraction:
-    """A float means what was written for it: 0.1 is a tenth, and 1 / 3 is a third."""
+    """Return the fraction that a number was meant to be: the float 0.1 gives a tenth, and 1 / 3 a third."""
     if isinstance(number, float | np.floating):
         written = Fraction(str(number))
         simple = written.limit_denominator(_DENOMINATOR_MAX)
@@ -44,7 +44,7 @@ def sigmoid(x: Any) -> Any:
 
 
 def _solve(a: Any, b: Any) -> Any:
-    """In fractions, equations that depend on each other are always noticed. In floats they may give any number."""
+    """Solve `a @ x = b`, in fractions if possible. Floats can miss dependent equations and give any number."""
     if a.dtype != object or a.ndim != 2 or b.ndim > 2 or len(a) > EXACT_EQUATIONS_MAX:
         if np.any(np.linalg.matrix_rank(_balanced(a.astype(float))) < a.shape[-1]):
             raise np.linalg.LinAlgError("the matrix is not square, or singular")
@@ -65,7 +65,7 @@ def _solve(a: Any, b: Any) -> Any:
 
 
 def _balanced(a: Any) -> Any:
-    """Columns in very different units must not look singular."""
+    """Scale the rows and columns to at most 1, so that columns in very different units do not look singular."""
     for axis in (-1, -2):
         a = a / np.maximum(abs(a).max(axis, keepdims=True), np.finfo(float).tiny)
     return a
@@ -94,17 +94,17 @@ ON_CLIENT: dict[str, Callable[..., Any]] = _IN_FRACTIONS | _IN_FLOATS | _AS_THEY
 
 
 def operand_count(name: str) -> int:
-    """How many of the first arguments are arrays. The others are axes, shapes and the like."""
+    """Return how many leading arguments of a function are arrays. The others are axes, shapes and the like."""
     return getattr(ON_CLIENT[name], "nin", {"where": 3, "solve": 2}.get(name, 1))
 
 
 def packed(values: Sequence[tuple[Any, ...]], result: Any) -> bytes:
-    """Each value is (kind, "output", its number, its unit) or (kind, function, arguments, keywords)."""
+    """Serialize the steps. Each value is (kind, "output", index, unit) or (kind, function, arguments, keywords)."""
     return pack(([_tagged(value) for value in values], _tagged(result)), "the result")
 
 
 def finished(finish: bytes, arrays: Sequence[Any]) -> Any:
-    """What the program returns, from the integer outputs of its plan."""
+    """Apply the serialized steps `finish` to the plan's integer outputs, and return the program's value."""
     steps, result = unpack(finish)
     values: list[Any] = []
     kinds = []
@@ -166,7 +166,7 @@ def _computed(name: str, operands: list[Any], options: Sequence[Any], keywords: 
     if name in _IN_FRACTIONS and not is_root and all(map(_can_be_exact, operands)):
         try:
             return ON_CLIENT[name](*map(_exact, operands), *options, **keywords)
-        except ZeroDivisionError:  # numpy answers with inf or nan, and with 0 for integers
+        except ZeroDivisionError:  # numpy returns inf or nan instead, and 0 for integers
             if all(x.dtype != object for x in operands):
                 return ON_CLIENT[name](*operands)
     return ON_CLIENT[name](*(_as_kind(x, "f") for x in operands), *options, **keywords)

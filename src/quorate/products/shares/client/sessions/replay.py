@@ -1,4 +1,4 @@
-"""Runs all three parties of a past session on the client, to find out who lied."""
+"""Replays all three parties of a past session on the client, to find out which of them deviated."""
 
 from __future__ import annotations
 

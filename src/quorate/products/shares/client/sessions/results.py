@@ -1,8 +1,8 @@
-"""Reads what the three members of a session have left: the shares of the result, and the sealed logs.
+"""Reads the outputs of a session's three members: the shares of the result, and the sealed logs.
 
-Anybody can seal something to the job's result key, also the requester's node. So a share proves its place, and the tags
-show which shares are right. An accusation needs more: only bytes that a member has claimed under its signature count
-against it.
+Anyone, including the requester's node, can seal data to the job's result key. So each share proves which place (1 to 3)
+it comes from, and authentication tags show which shares are correct. A member is blamed only for bytes that it has
+signed in its claim.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ if TYPE_CHECKING:
     from quorate.mpc.dealer import JoinedOutputs
 
 LOG_PAUSES_S = (0.1, 0.2, 0.5, 1.0, 2.0, 4.0, 8.0)
-"""The node fetches the logs of a failed session after it has reported the failure."""
+"""The retry delays for a log. The node fetches the logs of a failed session only after it reports the failure."""
 
 
 class SessionEvidence(NamedTuple):
-    """Everything that is needed to replay a session. Places are 1, 2 and 3. `statuses` has each place that opened a
-    claim. `logs` and `results` have what it claimed, if the node has it. What does not open is empty."""
+    """The data needed to replay a session, by the members' places 1 to 3. `statuses` covers each member that opened a
+    claim. `logs` and `results` hold the claimed data that the node has, or b"" if it cannot be decrypted."""
 
     plan: bytes
     agreement: Digest
@@ -57,7 +57,7 @@ class SessionEvidence(NamedTuple):
 
 
 class SharesResult(Result):
-    """The result of a job on shares. `finish` has the steps that the client does after the plan."""
+    """The result of a job on shares. `finish` holds the steps that the client computes after the plan."""
 
     def __init__(self, outcome: Outcome, outputs: tuple[Any, ...], finish: bytes) -> None:
         super().__init__(outcome, Output(status=outcome.accepted.status, exit_code=0, stdout=b"", files=()))
@@ -81,7 +81,7 @@ class SharesResult(Result):
 
 
 class OwnSessions:
-    """The jobs on shares of one user. Imports are late, because other jobs need neither numpy nor a receipt."""
+    """Reads one user's jobs on shares. It imports lazily, because other jobs need neither numpy nor receipts."""
 
     def __init__(self, network: Digest, keyring: Keyring, api: ApiClient, keys: KeyFinder) -> None:
         self._keys = keys
@@ -93,7 +93,7 @@ class OwnSessions:
         return self._keyring.operators(job)
 
     async def result(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
-        """Joins the shares, and remembers who gave a wrong one. Raises SessionFailed if no two fit."""
+        """Combine the result's shares, and record who sent a wrong one. Raises SessionFailed if no two match."""
         job, status = keys.job_id, outcome.accepted.status
         if status != RunStatus.SUCCESS:
             return Result(outcome, Output(status=status, exit_code=0, stdout=b"", files=()))
@@ -104,7 +104,7 @@ class OwnSessions:
         claims = await self._claims(job) if joined is None or joined.wrong else {}
         passed = {at: one.result_digest for at, one in claims.items() if one.vote.status == RunStatus.SUCCESS}
         if joined is None and len(passed) >= tier_of_keys(keys).results:
-            # One of those is honest and has passed the last check. Without that, the tags could fit a false product.
+            # One of these members is honest and passed the final check. Otherwise, tags could match a wrong product.
             named = {at: one.result_digest for at, one in claims.items()}
             shares = await self._opened(keys, "result", named, self._api.get, unchecked=True)
             joined = await _joined(keys, kept.plan, shares)
@@ -121,7 +121,7 @@ class OwnSessions:
         return result
 
     async def evidence(self, job: str) -> SessionEvidence:
-        """Raises NotFinished while the job runs, and InvalidField if it is not a job on shares."""
+        """Collect the data for a replay. Raises NotFinished, or InvalidField for a job that cannot be replayed."""
         view = await status_of(self._api, job)
         job_id, get = JobId(bytes.fromhex(view.job)), self._api.get
         keys = None if view.is_public else await self._keys.of(job_id)
@@ -151,7 +151,7 @@ class OwnSessions:
         )
 
     async def reasons(self, job: str) -> str:
-        """Why the members of a failed session say that they gave up. Empty if none does."""
+        """Return the reasons that the members of a failed session logged for giving up, or "" if there are none."""
         from quorate.mpc.blame import account
 
         keys = await self._keys.of(JobId(bytes.fromhex(job)))
@@ -166,7 +166,7 @@ class OwnSessions:
         return await self._api.get(digest)
 
     async def _claims(self, job: JobId) -> dict[int, ClaimBody]:
-        """The opened claims by place, from a receipt that verifies."""
+        """Verify the job's receipt, and return its opened claims by place."""
         from quorate.receipt.verify import check
 
         receipt = await self._api.ask(endpoints.receipt, endpoints.JobName(job.hex()))
@@ -184,9 +184,9 @@ class OwnSessions:
     async def _opened(
         self, keys: JobKeys, part: OutputPart, named: Mapping[int, Digest], fetch: FetchBlob, *, unchecked: bool = False
     ) -> dict[int, bytes]:
-        """The share of a party that has failed is empty, unless `unchecked` ones are asked for."""
+        """Fetch and decrypt the `named` blobs, by place. A failed member's share is empty, unless `unchecked`."""
         places, found = self._keyring.places(keys.job_id), {}
-        # Not the node's outcome: under another agreement, the copies of honest members would not open.
+        # Use the saved agreement, not the node's: with a wrong one, honest members' copies would not decrypt.
         own = Outcome(keys.job_id, places.agreement, "completed", None, (), (), MicroCredits(0), b"")
         owner = tier_of_keys(keys).owner
         open_copy = owner.opener(own, keys)
@@ -208,7 +208,7 @@ class OwnSessions:
 
 
 def _require_possible(plan: bytes, outputs: tuple[Any, ...]) -> None:
-    """Nobody but its owner sees a number. So one outside its range shows only if the answer is outside its own."""
+    """Raise OwnerRange if an output is outside its range. Inputs are secret, so only this can expose a bad one."""
     from quorate.mpc.plans.checker import check
 
     circuit = check(decode(plan, Plan))

@@ -1,6 +1,6 @@
-"""Turns a Python function into a plan. The function runs on stand-ins that record what is done to them.
+"""Turns a Python function into a plan, by running it on placeholders that record each operation.
 
-From the bottom: `recorder` collects steps; `public_numbers` reads public values; `arithmetic` and `axes` are fixed
-point on top of integer steps; `derived_functions` has those that are made of others; `secret` is what the user's code
-sees; `tracer` runs that code.
+From the lowest layer up: `recorder` collects steps; `public_numbers` converts public values; `arithmetic` and `axes`
+build fixed-point operations from integer steps; `derived_functions` composes further numpy functions; `secret` is the
+array type that the user's code sees; `tracer` runs that code.
 """

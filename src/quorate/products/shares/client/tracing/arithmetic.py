@@ -1,6 +1,6 @@
-"""Arithmetic on integers with a unit. It is exact, unless the recording says that numbers are rounded.
+"""Fixed-point arithmetic: each value is an integer times a unit. It is exact unless `Recording.fraction_bits` is set.
 
-A product multiplies the units, so a public factor costs nothing. A sum first brings its terms to one unit.
+A product multiplies the units, so a public factor costs nothing. A sum first converts its terms to a common unit.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from quorate.products.shares.client.tracing.public_numbers import scaled_of
 from quorate.products.shares.client.tracing.recorder import Scaled
 
 SPARE_BITS = 2
-"""A rounding is wrong by up to two units, so two more bits are kept than the places need."""
+"""Rounding is off by up to two units, so two more bits are kept than the decimal places need."""
 DROPPED_BITS_MIN = 3
-"""To drop fewer bits is not worth the rounds."""
+"""Dropping fewer bits is not worth the rounds of communication that it costs."""
 WIPED_UNITS = 16
-"""A number of fewer units has not one sure digit after a rounding."""
+"""A number that is smaller than this many units has no reliable digit after rounding."""
 WIPED_PRODUCT_MAX = 0.01
-"""Among many numbers some are always near 0. They matter if a factor makes their error larger than this."""
+"""The largest error that rounding a near-zero number may cause in a product. Large arrays always have such numbers."""
 
 
 def bits_for(places: int) -> int:
@@ -53,7 +53,7 @@ def rescale(x: Scaled, places: int) -> Scaled:
 
 
 def coarse(x: Scaled) -> Scaled:
-    """Rounds, if the recording says so. A range below 1 keeps as many significant bits: a large factor may follow."""
+    """Round `x` if the recording rounds. A range below 1 keeps its significant bits, as a large factor may follow."""
     bits = x.recording.fraction_bits
     rounded = x if bits is None else _shifted(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
     for sizes in () if rounded is x else _input_sizes(x):
@@ -74,7 +74,7 @@ def _wiped_out(size: float) -> CouldOverflow:
 
 
 def _coarse_factor(x: Scaled, other: Scaled) -> Scaled:
-    """Refuses to lose a small weight that meets a large column."""
+    """Round the factor `x`. Raises CouldOverflow if that would erase a small weight of a large column `other`."""
     rounded = coarse(x)
     if rounded is x:
         return x
@@ -94,12 +94,12 @@ def _common_unit(values: Sequence[Scaled]) -> Fraction:
 
 
 def aligned(*values: Scaled) -> list[Scaled]:
-    """The same numbers with one unit and one kind."""
+    """Convert the values to a common unit and kind."""
     bits, unit = values[0].recording.fraction_bits, _common_unit(values)
     if bits is not None:
         arrays = [x for x in values if not x.is_number]
         if _bits_finer(_common_unit(arrays), bits) >= 0:
-            unit = _common_unit(arrays)  # fine enough to round single numbers to
+            unit = _common_unit(arrays)  # fine enough that scalars can be rounded to it
         if _bits_finer(unit, 2 * bits) > 2 * DROPPED_BITS_MIN and any(x.unit != unit for x in arrays):
             values = tuple(map(coarse, values))
             unit = max(_common_unit(values), _near_unit(values, bits))
@@ -108,7 +108,7 @@ def aligned(*values: Scaled) -> list[Scaled]:
 
 
 def _near_unit(values: Sequence[Scaled], bits: int) -> Fraction:
-    """A unit so fine that the others are nearly multiples of it."""
+    """Return a unit so fine that the units of `values` are nearly multiples of it."""
     least = min((x.unit for x in values if x.gate.secret), default=Fraction(1))
     return least / (1 << max(bits, int(least * 4**bits).bit_length()))
 
@@ -125,12 +125,12 @@ def _on_one_unit(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
 
 
 def counted(x: Scaled) -> Scaled:
-    """Truth values as the integers 0 and 1."""
+    """Return `x` with booleans reinterpreted as the integers 0 and 1."""
     return x.read_as(widest("i", x.kind))
 
 
 def add(x: Scaled, y: Scaled) -> Scaled:
-    """As in numpy, the sum of two truth values is `or`."""
+    """Return `x + y`. As in numpy, the sum of two booleans is their logical or."""
     return maximum(x, y) if x.kind == y.kind == "b" else _on_one_unit("add", x, y)
 
 
@@ -143,13 +143,13 @@ def negative(x: Scaled) -> Scaled:
 
 
 def factors_of(x: Scaled, y: Scaled) -> tuple[Scaled, Scaled]:
-    """The two sides of a product, each as fine as it has to be."""
+    """Return the two factors of a product, each with as much precision as the other requires."""
     return _as_factor(x, y), _as_factor(y, x)
 
 
 def _as_factor(x: Scaled, other: Scaled) -> Scaled:
     bits = x.recording.fraction_bits
-    # The range of a value that is the result of many products says little about its size.
+    # After many products, the range of `other` greatly overstates its real size, so it is not used if avoidable.
     is_fine = bits is not None and _bits_finer(other.unit, bits) >= 0
     if x.public is None or x.kind != "f" or (is_fine and not _input_sizes(other) and not _has_small_weight(x)):
         return _coarse_factor(x, other)
@@ -157,7 +157,7 @@ def _as_factor(x: Scaled, other: Scaled) -> Scaled:
 
 
 def _has_small_weight(x: Scaled) -> bool:
-    """Whether one of a few public numbers would keep less than three digits."""
+    """Return whether rounding a short public array would leave one of its numbers fewer than three digits."""
     sizes = np.abs(x.public.astype(float))
     return bool(1 < sizes.size <= UNMARKED_MAX and np.any((sizes > 0) & (sizes < 1000 * float(x.unit))))
 
@@ -180,7 +180,7 @@ def multiply(x: Scaled, y: Scaled) -> Scaled:
 
 
 def _bound(x: Scaled, y: Scaled, rounded: Callable[[Fraction], int]) -> Scaled:
-    """The public `y` as integers in the unit of `x`, at most one beyond its range."""
+    """Return the public `y` as integers in the unit of `x`, clamped to at most 1 outside the range of `x`."""
     whole = [min(max(rounded(fraction_of(cell) / x.unit), x.gate.low - 1), x.gate.high + 1) for cell in y.public.flat]
     return x.constant(np.array(whole, object).reshape(y.shape))
 
@@ -190,7 +190,7 @@ def _is_bound(y: Scaled) -> bool:
 
 
 def less(x: Scaled, y: Scaled) -> Scaled:
-    """A public side is brought to the unit of the secret one. That is exact, and the comparison gets no wider."""
+    """Return `x < y`. A public side is converted to the other's unit, which is exact and needs no more bits."""
     if _is_bound(y):
         y = _bound(x, y, math.ceil)
     elif _is_bound(x):
@@ -217,7 +217,7 @@ def _not(x: Scaled) -> Scaled:
 
 
 def truth(x: Scaled) -> Scaled:
-    """Where `x` is not 0."""
+    """Return the boolean array `x != 0`."""
     if x.public is not None:
         return x.constant(x.public != 0).read_as("b", 1)
     if x.gate.low < 0:
@@ -231,7 +231,8 @@ def where(condition: Scaled, x: Scaled, y: Scaled) -> Scaled:
 
 
 def _extreme(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
-    """To round first makes a ReLU cheaper. Two arrays are not rounded, so that `x == x.max()` holds somewhere."""
+    """Return the maximum or minimum. Against a scalar, round first, which makes a ReLU cheaper. Two arrays are not
+    rounded, so that `x == x.max()` holds for some element."""
     return _on_one_unit(operation, *(map(coarse, (x, y)) if x.is_number or y.is_number else (x, y)))
 
 
@@ -248,7 +249,7 @@ def absolute(x: Scaled) -> Scaled:
 
 
 def astype(x: Scaled, dtype: Any) -> Scaled | None:
-    """None if places would have to be cut off."""
+    """Convert `x` to the kind of `dtype`. Return None if decimal places would have to be cut off."""
     kind = np.dtype(dtype).kind.replace("u", "i")
     if kind == "b":
         return truth(x)

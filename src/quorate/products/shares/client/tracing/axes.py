@@ -16,7 +16,7 @@ from quorate.products.shares.client.tracing.recorder import Scaled
 
 
 def hollow(shape: Sequence[int]) -> Any:
-    """An array that takes no memory. numpy finds shapes with it, and the faults in axes and indexes."""
+    """Return a dummy array that takes no memory, on which numpy can compute shapes and reject bad indexes."""
     return np.broadcast_to(False, shape)
 
 
@@ -51,7 +51,7 @@ def concatenate(arrays: Sequence[Scaled], axis: int | None = 0) -> Scaled:
 
 
 def sliding_window_view(x: Scaled, window_shape: Any, axis: Any = None) -> Scaled:
-    x = coarse(x)  # before each element is repeated
+    x = coarse(x)  # round before the windows duplicate each element
     for at, width in zip(axes_of(x.shape, axis), np.atleast_1d(window_shape), strict=True):
         x = x.after("windows", attributes=(at, width))
     return x
@@ -75,7 +75,7 @@ def getitem(a: Scaled, key: Any) -> Scaled:
 
 
 def _along(a: Scaled, axis: int, part: Any) -> Scaled:
-    """One part of an index. The axis stays."""
+    """Apply one component of an index along `axis`, and keep that axis."""
     every = range(a.shape[axis])
     if np.ndim(part):
         return a.after("take", a.constant(np.ravel(part).astype(np.int64) % len(every)), attributes=[axis])
@@ -86,7 +86,7 @@ def _along(a: Scaled, axis: int, part: Any) -> Scaled:
 
 
 def gathered(a: Scaled, axis: Any) -> Scaled:
-    """Makes the axes one, and the last."""
+    """Merge the given axes into one, and move it to the end."""
     axes = axes_of(a.shape, axis)
     kept = [at for at in range(len(a.shape)) if at not in axes]
     return reshape(transpose(a, (*kept, *axes)), (*reduced_shape(a.shape, axis, False), -1))
@@ -96,7 +96,7 @@ def total(a: Scaled, axis: Any = None, *, keepdims: bool = False) -> Scaled:
     shape, step = reduced_shape(a.shape, axis, keepdims), a.recording.steps.get(a.at)
     factors = [replace(a, at=at) for at in step.operands] if step and step.operation == "multiply" else []
     if factors and all(x.gate.secret for x in factors):
-        # A sum of products costs the bytes of one product.
+        # As a dot product, a sum of products needs only as much communication as one product.
         x, y = (gathered(broadcast_to(factor, a.shape), axis) for factor in factors)
         return counted(reshape(x.after("dot", y), shape))
     for at in sorted(axes_of(a.shape, axis), reverse=True):
@@ -110,7 +110,7 @@ def cumsum(a: Scaled, axis: int | None = None) -> Scaled:
 
 
 def var(a: Scaled, axis: Any = None, *, ddof: int = 0, keepdims: bool = False) -> Scaled:
-    """From the sum and the sum of squares. Their difference loses nothing, because both are exact integers."""
+    """Return the variance from the sum and the sum of squares. Both are exact integers, so no precision is lost."""
     x = gathered(coarse(a), axis)
     count, plain = x.shape[-1], x.after("sum", attributes=[len(x.shape) - 1])
     if count <= ddof:

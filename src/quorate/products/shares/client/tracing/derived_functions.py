@@ -1,7 +1,5 @@
-"""The numpy functions that are made of other numpy functions. Their parameters have numpy's names.
-
-An option of numpy that is missing here is refused by its name.
-"""
+"""The numpy functions that are composed of other numpy functions. Parameters keep numpy's names, so the error for an
+option that is not implemented here can name that option."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ def _truth(x: Any) -> Any:
 
 
 def _is_0_or_1(x: Any) -> bool:
-    """A table has its truth values as such numbers."""
+    """Return whether `x` holds only the integers 0 and 1, which is how a table stores booleans."""
     low, high = (x.low, x.high) if hasattr(x, "low") else (x.min(), x.max())
     return bool(x.dtype.kind == "i" and low >= 0 and high <= 1)
 
@@ -56,7 +54,7 @@ def _transposing(function: Any) -> Callable[..., Any]:
 
 
 def _picking(function: Any) -> Callable[..., Any]:
-    """For a function that only picks elements: it picks their numbers instead."""
+    """Wrap a numpy function that only selects elements: apply it to their indexes, and then index the array."""
     return lambda a, *rest, **named: a.ravel()[function(np.arange(a.size).reshape(a.shape), *rest, **named)]
 
 
@@ -79,7 +77,7 @@ def _percentile(a: Any, q: Any, axis: Any = None, *, method: str = "linear", kee
 
 
 def _in_front(a: Any, axis: Any) -> Any:
-    """Makes the axes one, and the first."""
+    """Merge the given axes into one, and move it to the front."""
     axes = axes_of(a.shape, axis)
     return np.moveaxis(a, axes, range(len(axes))).reshape(-1, *reduced_shape(a.shape, axis, False))
 
@@ -89,7 +87,7 @@ def _with_odd_one(winners: Any, before: Any) -> Any:
 
 
 def _in_pairs(combine: Any) -> Callable[..., Any]:
-    """Halves the elements again and again, so the rounds grow with the logarithm of their count."""
+    """Return a reduction that combines elements pairwise, so the number of rounds grows only logarithmically."""
 
     def reduced(a: Any, axis: Any = None, *, keepdims: bool = False) -> Any:
         x = _in_front(a * 1 if combine is np.multiply else a, axis)
@@ -101,7 +99,7 @@ def _in_pairs(combine: Any) -> Callable[..., Any]:
 
 
 def _argmax(a: Any, axis: int | None = None, *, keepdims: bool = False) -> Any:
-    """Of equal elements the first wins, as in numpy."""
+    """Return the index of the maximum. As in numpy, the first of several equal elements wins."""
     x = _in_front(a, axis)
     places = (x * 0).astype(int) + np.arange(len(x)).reshape(-1, *[1] * (x.ndim - 1))
     while len(x) > 1:
@@ -137,7 +135,7 @@ def _correlate(a: Any, v: Any, mode: str = "valid") -> Any:
 
 
 def convolve(a: Any, v: Any, mode: str = "full") -> Any:
-    """As `np.convolve`. A kernel `v` with two axes runs over the last two axes of `a`, such as a stack of images."""
+    """Convolve like `np.convolve`. A kernel `v` with two axes slides over the last two axes of `a`."""
     a, v = _array(a), _array(v)
     if a.ndim == v.ndim == 1 and len(v) > len(a):
         a, v = v, a
@@ -155,7 +153,7 @@ def convolve(a: Any, v: Any, mode: str = "full") -> Any:
 
 
 def one_hot(index: Any, count: int) -> Any:
-    """A new last axis with 1 at `index` and 0 elsewhere. It has no 1 if `index` is not among 0 to `count` - 1."""
+    """Return a new last axis with 1 at `index` and 0 elsewhere. It is all 0 if `index` is not in `range(count)`."""
     if _array(index).dtype.kind == "f":
         raise NotOnShares(
             "an index has decimal places, but a computation on secret shares can index only by integers",
@@ -166,7 +164,7 @@ def one_hot(index: Any, count: int) -> Any:
 
 
 def lookup(table: Any, index: Any) -> Any:
-    """Every row takes part in the same way, so the work shows nothing of the index."""
+    """Return `table[index]`. All rows are processed alike, so the work reveals nothing about the index."""
     table = _array(table)
     found = one_hot(index, len(table)) @ table.reshape(len(table), -1)
     return found.reshape((*np.shape(index), *table.shape[1:])).astype(bool if table.dtype == bool else found.dtype)
@@ -224,7 +222,7 @@ def _norm(x: Any, *, axis: Any = None, keepdims: bool = False) -> Any:
 
 
 def divide(x: Any, y: Any) -> Any:
-    """By public numbers."""
+    """Divide `x` by the public numbers `y`."""
     if np.any(np.asarray(y) == 0):
         raise ValueError("the divisor contains 0")
     if y.size > EXACT_ELEMENTS_MAX:

@@ -1,4 +1,4 @@
-"""Catches data that would go into the plan by mistake: as a list, or as an array from outside the arguments."""
+"""Catches data that would enter the public plan by mistake: as a list, or as an array that is not an argument."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import numpy as np
 from quorate.errors import NotOnShares
 
 UNMARKED_MAX = 16
-"""So many values pass as weights or bounds. More of them may be a column."""
+"""Up to this many plain values are accepted as weights or bounds. More could be a column of private data."""
 
 
 class PublicArray(np.ndarray):  # type: ignore[misc]
-    """What `qs.public` gives inside a program. Slices and arithmetic keep the mark."""
+    """An array that `qs.public` has marked inside a program. Slices and arithmetic keep the mark."""
 
     def __array_wrap__(self, array: Any, context: Any = None, return_scalar: bool = False, /) -> Any:
         if return_scalar:
@@ -37,7 +37,7 @@ def unmarked_count(value: Any) -> int:
 
 
 def _is_pattern(array: Any) -> bool:
-    """Whether it looks like `ones`, `arange`, `linspace` or `eye`."""
+    """Return whether the array looks like the result of `ones`, `arange`, `linspace` or `eye`."""
     if array.size < 3 or array.dtype.kind not in "biuf":
         return False
     if array.ndim == 2 and np.count_nonzero(array) == min(array.shape) > 1 and array[0, 0]:

@@ -15,14 +15,14 @@ from quorate.products.shares.client.tracing.recorder import Recording, Scaled
 
 DECIMAL_PLACES_MAX = 9
 SIGNIFICANT_BITS = 48
-"""How many bits of the largest number of a public array are kept, if they are no short decimals and there is room."""
+"""The bits kept of a public array's largest number, if the array is not short decimals and nothing is rounded."""
 FRACTION_BITS = 32
-"""And how many after the point."""
+"""The minimum number of bits kept after the binary point, in the same case."""
 _WHOLE = int | np.integer | np.bool_
 
 
 def public_array(value: Any) -> tuple[Any, str]:
-    """The array and the letter of its kind. Raises BadPlan for anything but finite numbers."""
+    """Return the value as an array, with numpy's letter for its kind. Raises BadPlan unless all is finite."""
     array = np.asarray(value)
     kind = array.dtype.kind.replace("u", "i")
     if kind == "O" and all(isinstance(cell, _WHOLE | float | Fraction | Decimal) for cell in array.flat):
@@ -35,13 +35,13 @@ def public_array(value: Any) -> tuple[Any, str]:
 
 
 def within_reach(bounds: Any, reach: float) -> Any:
-    """For a comparison with numbers of at most this size, all larger bounds are alike. Infinity is one of them."""
+    """Clip float bounds, even infinite ones, without changing how they compare with numbers up to `reach`."""
     array = np.asarray(bounds)
     return np.clip(array, -2 * reach - 1, 2 * reach + 1) if array.dtype.kind == "f" else array
 
 
 def scaled_of(recording: Recording, value: Any, factor_bits: int = 0) -> Scaled:
-    """`factor_bits` is the size of what the value is multiplied with."""
+    """Record a public value as a constant. `factor_bits` is the bit length of what it will be multiplied by."""
     array, kind = public_array(value)
     if kind != "f":
         integers = array
@@ -55,7 +55,7 @@ def scaled_of(recording: Recording, value: Any, factor_bits: int = 0) -> Scaled:
 
 
 def _bits_to_keep(array: Any, fraction_bits: int | None, factor_bits: int) -> int:
-    """Bits after the point. A small weight needs more of them if it meets a large number."""
+    """Return how many bits to keep after the point. A small weight needs more if it multiplies a large number."""
     sizes = np.abs(array[array != 0]) if array.any() else np.ones(1)
     least, most = math.frexp(sizes.min())[1], math.frexp(sizes.max())[1]
     usual = SIGNIFICANT_BITS - most if fraction_bits is None else fraction_bits - min(most, 0)
@@ -63,7 +63,7 @@ def _bits_to_keep(array: Any, fraction_bits: int | None, factor_bits: int) -> in
 
 
 def _fixed_point(array: Any, fraction_bits: int | None, factor_bits: int) -> tuple[Any, Fraction]:
-    """Exact for short decimals, and for a few fractions with a small common denominator."""
+    """Return integers and their unit. They are exact for short decimals, and for a small common denominator."""
     floats = array.astype(float)
     bits = _bits_to_keep(floats, fraction_bits, factor_bits)
     for places in range(min(DECIMAL_PLACES_MAX, math.floor(bits * math.log10(2))) + 1):

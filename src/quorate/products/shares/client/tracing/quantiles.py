@@ -1,8 +1,8 @@
 """The median and other quantiles of secret numbers, by radix selection.
 
-The operators take the numbers apart bit by bit, from the top. For each wanted rank they count the candidates that have
-a 0 there. That count gives the bit of the answer, and the candidates that stay. Bits, counts and candidates are secret,
-and the work is the same for all data. The costly part, one comparison for each bit of each number, serves all ranks.
+The operators process the numbers bit by bit, from the highest. For each wanted rank they count the candidates with a 0
+in that bit. The count decides that bit of the result, and which candidates remain. Bits, counts and candidates are
+secret, and the work is the same for all data. The costly part, one comparison per bit and number, serves all ranks.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from quorate.products.shares.client.tracing.recorder import Scaled
 
 VALUES_MAX = 250_000
 _WEIGHT_STEPS_MAX = 2**52
-"""The way between two neighbours is divided as finely as a float could."""
+"""Interpolation between two neighbouring values has at most this many steps, which is the precision of a float."""
 
 
 def quantile(a: Scaled, q: Any, axis: Any = None, *, method: str = "linear", keepdims: bool = False) -> Scaled:
-    """The operators also interpolate, so the two neighbours of a quantile are not opened."""
+    """Return the quantiles `q`. The operators also interpolate, so the two neighbouring values stay secret."""
     if method != "linear":
         raise NotOnShares(
             f"quantiles of secret values do not support the method {method!r}", fix="omit the method argument"
@@ -65,12 +65,12 @@ def _require_few(values: int, ranks: int) -> None:
 
 
 def _at_ranks(x: Scaled, ranks: Sequence[int]) -> Scaled:
-    """The integers that each row of `x` would have at these places if it were sorted. The shape is (ranks, rows, 1)."""
+    """Return the integers at the positions `ranks` of each row of `x` if it were sorted, in shape (ranks, rows, 1)."""
     each = (len(ranks), *x.shape)
     zero, one = x.constant(0), x.constant(1)
     found = x.constant(x.gate.low)
     rest = x.after("subtract", found)
-    rank = x.constant(np.reshape(ranks, (-1, 1, 1)))  # among the candidates
+    rank = x.constant(np.reshape(ranks, (-1, 1, 1)))  # the wanted rank among the remaining candidates
     candidates = one
     for bit in reversed(range(max(rest.gate.high.bit_length(), 1))):
         worth = x.constant(1 << bit)

@@ -1,4 +1,4 @@
-"""Collects the steps of a plan. The checker judges each step at once, so that an error can name the user's line."""
+"""Collects the steps of a plan. Each step is checked as it is added, so that an error can name the user's line."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ _WHOLE_ARRAYS = "operate on whole arrays instead of looping over their elements"
 
 
 class Recording:
-    """Values are named by the number of their gate. `fraction_bits` says how finely numbers are kept where they are
-    rounded. If it is None, no secret is rounded."""
+    """The steps recorded so far. A value is identified by the index of its gate. `fraction_bits` is the number of bits
+    that rounding keeps after the point. If it is None, no secret is rounded."""
 
     def __init__(self, fraction_bits: int | None) -> None:
         self.fraction_bits = fraction_bits
@@ -42,7 +42,7 @@ class Recording:
         return at
 
     def constant(self, integers: Any) -> int:
-        """Integers of more than 64 bits are put together by steps."""
+        """Record a constant, and return its gate. Integers of more than 64 bits are assembled from smaller ones."""
         array = np.asarray(integers)
         if array.size and not -(2**63) <= int(array.min()) <= int(array.max()) < 2**63:
             array = array.astype(object)
@@ -55,7 +55,7 @@ class Recording:
         return self._known[constant]
 
     def step(self, operation: PlanOperation, operands: Sequence[int], *attributes: int) -> int:
-        """The same step is made only once."""
+        """Record a step, and return its gate. An identical earlier step is reused."""
         step = PlanStep(operation, tuple(operands), tuple(map(int, attributes)))
         if step not in self._known:
             if len(self.steps) >= RECORDED_STEPS_MAX:
@@ -70,8 +70,11 @@ class Recording:
         return self._known[step]
 
     def input_sizes(self, at: int) -> list[Any]:
-        """The absolute integers of each input that a value only rearranges, scales or rounds, in that value's unit.
-        They may decide a refusal, but never a step: the plan would show them."""
+        """Return the absolute values, in the unit of gate `at`, of each input that it only rearranges, scales or
+        rounds.
+
+        Callers may use them to reject a program, but never to choose a step, because the plan would leak them.
+        """
         found = []
         factors = {at: 1.0}
         while factors:
@@ -90,7 +93,7 @@ class Recording:
         return found
 
     def plan(self, outputs: Sequence[int]) -> tuple[Plan, tuple[Any, ...]]:
-        """The plan and its input arrays. An input that no output needs never leaves this machine."""
+        """Return the plan and its input arrays. An input that no output needs never leaves this machine."""
         needed = set(outputs)
         for at, step in reversed(self.steps.items()):
             if at in needed:
@@ -117,8 +120,10 @@ def _require_few(count: int, most: int, what: str) -> None:
 
 @dataclass(frozen=True, eq=False)
 class Scaled:
-    """Numbers that are the integers of a gate times `unit`, which is above 0 and stays on this machine.
-    `kind` is numpy's letter for what the user sees: `b`, `i` or `f`. `public` has the numbers as they were given."""
+    """A fixed-point array: the integers of the gate `at` times `unit`, which is positive and stays on this machine.
+
+    `kind` is numpy's letter for the type that the user sees: `b`, `i` or `f`. `public` has a constant's original value.
+    """
 
     recording: Recording
     at: int
@@ -136,11 +141,11 @@ class Scaled:
 
     @property
     def is_number(self) -> bool:
-        """Whether it is one public number."""
+        """Whether the value is a public scalar."""
         return not self.gate.secret and not self.shape and self.gate.low == self.gate.high
 
     def after(self, operation: PlanOperation, *others: Scaled, attributes: Sequence[int] = ()) -> Scaled:
-        """The result of a step on the integers, with the same unit and kind."""
+        """Record a step on the integers, and return its result with the same unit and kind."""
         at = self.recording.step(operation, [x.at for x in (self, *others)], *attributes)
         return Scaled(self.recording, at, self.unit, self.kind)
 
@@ -148,5 +153,5 @@ class Scaled:
         return Scaled(self.recording, self.recording.constant(integers), self.unit, self.kind)
 
     def read_as(self, kind: str, unit: Fraction | int | None = None) -> Scaled:
-        """The same integers with another meaning."""
+        """Return the same integers, reinterpreted with another kind or unit."""
         return replace(self, kind=kind, unit=Fraction(unit or self.unit), public=None)
