@@ -29,8 +29,10 @@ class ExactAverage:
         self._joiner = joiner
         self._column = work.columns[0]
         if max(-self._column.low, self._column.high) > 10**EXACT_DIGITS:
-            said = f"the proposed range and decimal places need more than {EXACT_DIGITS} digits, so they are not exact"
-            raise BadProposal(said, field="into", fix="ask the proposer for a narrower --range or fewer --places")
+            reason = (
+                f"the proposed range and decimal places need more than {EXACT_DIGITS} digits, so they are not exact"
+            )
+            raise BadProposal(reason, field="into", fix="ask the proposer for a narrower --range or fewer --places")
         self.proposal = joiner.reading.id
         self.recipient = did_of(work.proposal.proposer)
         self.owners = {owner.name: owner.account.hex()[:16] for owner in work.proposal.owners}
@@ -52,11 +54,11 @@ class ExactAverage:
         for position, number in enumerate(numbers, 1):
             scaled = Fraction(number) * 10**column.places
             if scaled.denominator != 1:
-                fault = "has more decimal places than the proposal keeps"
+                reason = "has more decimal places than the proposal keeps"
             elif not column.low <= scaled <= column.high:
-                fault = "is outside the proposed range"
+                reason = "is outside the proposed range"
             else:
                 continue
             fix = f"refuse the request, {ASK}"
-            raise OwnerRange(f"the value {number} {fault}", field=f"number {position}", limit=str(column), fix=fix)
+            raise OwnerRange(f"the value {number} {reason}", field=f"number {position}", limit=str(column), fix=fix)
         return [float(number) for number in numbers]

@@ -36,21 +36,21 @@ class SharesHook(JobHook):
     async def run(self, client: RunsJobs, draft: Draft, attempts: int, submitted: OnSubmitted | None) -> Result:
         """Run the job, and return its result once it is settled. Raises SessionFailed if all attempts fail."""
         job = await client.submit(draft)
-        made = 1
+        attempt = 1
         while True:
             if submitted:
                 submitted(job, self._keyring.operators(JobId(bytes.fromhex(job))))
             try:
-                return await _result(client, job)
-            except (SessionFailed, VerifyTimeout) as fault:
-                what, fix = f"attempt {made} of {attempts}: {fault.message}", f"run quorate shares blame {job[:12]}"
-            if made == attempts:
-                said = await self._sessions.reasons(job)
-                raise SessionFailed(f"{what} ({said})" if said else what, field="job", fix=fix)
+                return await _await_result(client, job)
+            except (SessionFailed, VerifyTimeout) as error:
+                what, fix = f"attempt {attempt} of {attempts}: {error.message}", f"run quorate shares blame {job[:12]}"
+            if attempt == attempts:
+                why = await self._sessions.reasons(job)
+                raise SessionFailed(f"{what} ({why})" if why else what, field="job", fix=fix)
             try:
-                job, made = await _again(client, draft), made + 1
-            except CohortTooLarge as fault:
-                raise SessionFailed(f"{what}; now {fault.message}", field="job", fix=fix) from None
+                job, attempt = await _resubmit(client, draft), attempt + 1
+            except CohortTooLarge as error:
+                raise SessionFailed(f"{what}; now {error.message}", field="job", fix=fix) from None
 
     def prepare(self, draft: Draft) -> Draft:
         """Exclude operators that returned a wrong share before, unless the user lists the operators."""
@@ -70,14 +70,14 @@ class SharesHook(JobHook):
         return await self._sessions.result(outcome, keys, fetch)
 
 
-async def _result(client: RunsJobs, job: str) -> Result:
+async def _await_result(client: RunsJobs, job: str) -> Result:
     """Wait for the settled result. Raise a failure at once, because its settlement may wait for a ledger timeout."""
     result = await client.wait(job, final=False)
     result.arrays()
     return result if result.outcome.settlement else await client.wait(job)
 
 
-async def _again(client: RunsJobs, draft: Draft) -> str:
+async def _resubmit(client: RunsJobs, draft: Draft) -> str:
     for _ in range(RETURN_S):
         try:
             return await client.submit(draft)

@@ -110,7 +110,9 @@ def finished(finish: bytes, arrays: Sequence[Any]) -> Any:
     kinds = []
     for step in steps:
         kind, name, first, second = _untagged(step, values.__getitem__)
-        found = _opened(np.asarray(arrays[first]), second, kind) if name == "output" else _done(name, first, second)
+        found = (
+            _apply_unit(np.asarray(arrays[first]), second, kind) if name == "output" else _run_step(name, first, second)
+        )
         values.append(np.asarray(found) if kind == "f" else _as_kind(found, kind))
         kinds.append(kind)
 
@@ -121,7 +123,7 @@ def finished(finish: bytes, arrays: Sequence[Any]) -> Any:
     return _untagged(result, shown)
 
 
-def _opened(integers: Any, unit: Fraction, kind: str) -> Any:
+def _apply_unit(integers: Any, unit: Fraction, kind: str) -> Any:
     if kind != "f":
         return integers if unit == 1 else integers.astype(object) * int(unit)
     if integers.size <= EXACT_ELEMENTS_MAX:
@@ -148,20 +150,20 @@ def _float_of(number: Any) -> float:
         return math.inf if number > 0 else -math.inf
 
 
-def _done(name: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
+def _run_step(name: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
     if name in _AS_THEY_ARE:
         return ON_CLIENT[name](*arguments, **keywords)
     count = operand_count(name)
     operands, options = [np.asarray(x) for x in arguments[:count]], arguments[count:]
     try:
         with np.errstate(all="ignore"):
-            return _computed(name, operands, options, keywords)
+            return _compute(name, operands, options, keywords)
     except np.linalg.LinAlgError:
         fix = "omit any column that is constant, or is a linear combination of the others"
         raise InvalidField("the equations have no unique solution", field=name, fix=fix) from None
 
 
-def _computed(name: str, operands: list[Any], options: Sequence[Any], keywords: dict[str, Any]) -> Any:
+def _compute(name: str, operands: list[Any], options: Sequence[Any], keywords: dict[str, Any]) -> Any:
     is_root = name == "power" and operands[1].dtype.kind not in "iu"
     if name in _IN_FRACTIONS and not is_root and all(map(_can_be_exact, operands)):
         try:

@@ -100,14 +100,14 @@ class OwnSessions:
         places, kept = self._keyring.places(job), self._keyring.plan(job)
         copies = {copy.member: copy.result_digest for copy in outcome.delivered}
         named = {place: copies[member] for place, member in enumerate(places.members, 1) if member in copies}
-        joined = await _joined(keys, kept.plan, await self._opened(keys, "result", named, fetch))
+        joined = await _join(keys, kept.plan, await self._opened(keys, "result", named, fetch))
         claims = await self._claims(job) if joined is None or joined.wrong else {}
         passed = {at: one.result_digest for at, one in claims.items() if one.vote.status == RunStatus.SUCCESS}
         if joined is None and len(passed) >= tier_of_keys(keys).results:
             # One of these members is honest and passed the final check. Otherwise, tags could match a wrong product.
             named = {at: one.result_digest for at, one in claims.items()}
             shares = await self._opened(keys, "result", named, self._api.get, unchecked=True)
-            joined = await _joined(keys, kept.plan, shares)
+            joined = await _join(keys, kept.plan, shares)
         if joined is None:
             what = f"no two of the {len(copies)} delivered shares of the result are consistent"
             raise SessionFailed(what, field="job", fix=f"run quorate shares blame {job.hex()[:12]}")
@@ -132,8 +132,8 @@ class OwnSessions:
                 fix="run quorate explain to see what each provider reported",
             )
         if has_owners(keys.job.core):
-            said = "replaying this job needs the data of all its owners, which nobody has"
-            raise InvalidField(said, field="job", fix="run quorate explain to see what each provider reported")
+            reason = "replaying this job needs the data of all its owners, which nobody has"
+            raise InvalidField(reason, field="job", fix="run quorate explain to see what each provider reported")
         claims = await self._claims(job_id)
         places = self._keyring.places(job_id)
         dealing = tier_of_keys(keys).owner.dealing(keys, [await get(digest) for digest in keys.job.inputs])
@@ -145,7 +145,7 @@ class OwnSessions:
             parts=dealing.parts,
             seeds=dealing.pair_seeds,
             deal_seed=dealing.seed,
-            logs=await self._opened(keys, "log", {at: one.log_digest for at, one in claims.items()}, self._awaited),
+            logs=await self._opened(keys, "log", {at: one.log_digest for at, one in claims.items()}, self._await_blob),
             results=await self._opened(keys, "result", {at: one.result_digest for at, one in claims.items()}, get),
             statuses={at: one.vote.status for at, one in claims.items()},
         )
@@ -156,9 +156,9 @@ class OwnSessions:
 
         keys = await self._keys.of(JobId(bytes.fromhex(job)))
         named = {at: one.log_digest for at, one in (await self._claims(keys.job_id)).items()}
-        return account(await self._opened(keys, "log", named, self._awaited), self.operators(keys.job_id))
+        return account(await self._opened(keys, "log", named, self._await_blob), self.operators(keys.job_id))
 
-    async def _awaited(self, digest: Digest) -> bytes:
+    async def _await_blob(self, digest: Digest) -> bytes:
         for pause_s in LOG_PAUSES_S:
             with contextlib.suppress(UnknownBlob):
                 return await self._api.get(digest)
@@ -214,15 +214,15 @@ def _require_possible(plan: bytes, outputs: tuple[Any, ...]) -> None:
     circuit = check(decode(plan, Plan))
     for gate, output in zip((circuit.gates[at] for at in circuit.outputs), outputs, strict=True):
         if int(output.min()) < gate.low or int(output.max()) > gate.high:
-            said = "no inputs within the proposed ranges can give this result, so an owner has exceeded its range"
+            reason = "no inputs within the proposed ranges can give this result, so an owner has exceeded its range"
             raise OwnerRange(
-                said,
+                reason,
                 field="result",
                 fix="create a new proposal with owners you trust; nothing shows which owner it was",
             )
 
 
-async def _joined(keys: JobKeys, plan: bytes, shares: Mapping[int, bytes]) -> JoinedOutputs | None:
+async def _join(keys: JobKeys, plan: bytes, shares: Mapping[int, bytes]) -> JoinedOutputs | None:
     from quorate.mpc.dealer import join
 
     try:

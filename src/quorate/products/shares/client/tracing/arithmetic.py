@@ -58,7 +58,7 @@ def coarse(x: Scaled) -> Scaled:
     rounded = x if bits is None else _shifted(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
     for sizes in () if rounded is x else _input_sizes(x):
         if 0 < sizes.max() < WIPED_UNITS * float(rounded.unit):
-            raise _wiped_out(sizes.max())
+            raise _erasure_error(sizes.max())
     return rounded
 
 
@@ -66,7 +66,7 @@ def _input_sizes(x: Scaled) -> list[Any]:
     return [np.ravel(sizes) * float(x.unit) for sizes in x.recording.input_sizes(x.at)]
 
 
-def _wiped_out(size: float) -> CouldOverflow:
+def _erasure_error(size: float) -> CouldOverflow:
     return CouldOverflow(
         f"exact arithmetic would overflow, and rounding would turn a secret value of about {size:.3g} into 0",
         fix="choose units in which the columns and weights are of similar size, or specify narrower ranges",
@@ -84,7 +84,7 @@ def _coarse_factor(x: Scaled, other: Scaled) -> Scaled:
     for sizes in _input_sizes(x):
         lost = sizes[sizes < WIPED_UNITS * unit].max(initial=0)
         if lost and unit * largest > WIPED_PRODUCT_MAX:
-            raise _wiped_out(lost)
+            raise _erasure_error(lost)
     return rounded
 
 

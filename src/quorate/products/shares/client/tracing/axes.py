@@ -70,11 +70,11 @@ def getitem(a: Scaled, key: Any) -> Scaled:
     whole = [slice(None)] * (len(a.shape) - len(named) + 1)
     named = [each for part in named for each in (whole if part is ... else [part])]
     for axis, part in enumerate(named):
-        a = _along(a, axis, part)
+        a = _index_axis(a, axis, part)
     return reshape(a, shape)
 
 
-def _along(a: Scaled, axis: int, part: Any) -> Scaled:
+def _index_axis(a: Scaled, axis: int, part: Any) -> Scaled:
     """Apply one component of an index along `axis`, and keep that axis."""
     every = range(a.shape[axis])
     if np.ndim(part):
@@ -118,8 +118,8 @@ def var(a: Scaled, axis: Any = None, *, ddof: int = 0, keepdims: bool = False) -
     try:
         squares = x.after("dot", x).after("multiply", x.constant(count))
         spread = squares.after("subtract", plain.after("multiply", plain))
-    except CouldOverflow as fault:
-        fault.fix += "; qs.library.variance(column) handles any column of one owner without overflow"
+    except CouldOverflow as error:
+        error.fix += "; qs.library.variance(column) handles any column of one owner without overflow"
         raise
     return reshape(spread.read_as("f", x.unit**2 / (count * (count - ddof))), reduced_shape(a.shape, axis, keepdims))
 

@@ -57,9 +57,9 @@ def scaled_of(recording: Recording, value: Any, factor_bits: int = 0) -> Scaled:
 def _bits_to_keep(array: Any, fraction_bits: int | None, factor_bits: int) -> int:
     """Return how many bits to keep after the point. A small weight needs more if it multiplies a large number."""
     sizes = np.abs(array[array != 0]) if array.any() else np.ones(1)
-    least, most = math.frexp(sizes.min())[1], math.frexp(sizes.max())[1]
-    usual = SIGNIFICANT_BITS - most if fraction_bits is None else fraction_bits - min(most, 0)
-    return max(usual, (fraction_bits or FRACTION_BITS) + min(factor_bits, -least))
+    low, high = math.frexp(sizes.min())[1], math.frexp(sizes.max())[1]
+    usual = SIGNIFICANT_BITS - high if fraction_bits is None else fraction_bits - min(high, 0)
+    return max(usual, (fraction_bits or FRACTION_BITS) + min(factor_bits, -low))
 
 
 def _fixed_point(array: Any, fraction_bits: int | None, factor_bits: int) -> tuple[Any, Fraction]:

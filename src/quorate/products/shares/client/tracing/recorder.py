@@ -113,9 +113,9 @@ class Recording:
         return plan, tuple(self._inputs[at][1] for at in inputs)
 
 
-def _require_few(count: int, most: int, what: str) -> None:
-    if count > most:
-        raise BadPlan(f"the computation has {count} {what}, which is too many", limit=str(most), fix=_WHOLE_ARRAYS)
+def _require_few(count: int, limit: int, what: str) -> None:
+    if count > limit:
+        raise BadPlan(f"the computation has {count} {what}, which is too many", limit=str(limit), fix=_WHOLE_ARRAYS)
 
 
 @dataclass(frozen=True, eq=False)
