@@ -45,8 +45,7 @@ _PUBLIC_ERRORS: tuple[type[errors.QuorateError], ...] = (
 )
 """The errors whose text may be sent to a non-member. Other errors may contain paths on the governor's machine."""
 NEWCOMER_SKEW_MS_MAX = 60_000
-"""Well below the clock skew allowed between members: two newcomers may be off in opposite directions, and clocks
-drift."""
+"""Well below the skew allowed between members: two newcomers may be off in opposite directions, and clocks drift."""
 ASK_FOR_ONE = "ask a governor for a new invitation: quorate network invite"
 
 

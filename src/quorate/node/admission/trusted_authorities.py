@@ -30,8 +30,7 @@ log = logging.getLogger("quorate.node")
 
 FOLLOW_S = 1
 GRACE_MS = 60_000
-"""How long a former authority stays trusted, so that all running nodes can see the change and renew their
-certificates."""
+"""How long a former authority stays trusted, so that all running nodes have time to renew their certificates."""
 ASK_S_MIN, ASK_S_MAX = 4, 60
 CAUGHT_UP_S = 30
 """If the ledger responds and reports no membership change for this long, the node assumes that it has caught up."""
@@ -71,8 +70,7 @@ class TrustedAuthorities:
             node.ports.transport.require_seals()  # a saved list shows that the network was upgraded
 
     def addresses_of(self, governor: Governor) -> list[str]:
-        """Return the addresses to try for `governor`. The configured one is first, as the owner may have corrected
-        it."""
+        """Return the addresses of `governor`. The configured one is first, as the owner may have corrected it."""
         is_in_settings = governor.authority_pem == self._files.authority_pem
         return list(dict.fromkeys([self._files.address, governor.address] if is_in_settings else [governor.address]))
 

@@ -264,8 +264,7 @@ def lacks_of(source: Path) -> str:
 
 
 def rehearse_restore(source: Path) -> None:
-    """Validate a backup by unpacking it into a temporary directory. Raise the errors that a restore would raise for
-    it."""
+    """Unpack a backup into a temporary directory, to raise the errors that a restore would raise for it."""
     with source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=source.parent) as folder:
         unpack_backup(file, Path(folder))
 
@@ -390,8 +389,7 @@ def _move_in(folder: Path, home: Path) -> None:
 
 
 def _missing(folder: Path, home: Path) -> Iterator[Path]:
-    """Yield the restored paths to move into `home`. Existing validators, agents and rules stay, as they may be
-    newer."""
+    """Yield the restored paths to move into `home`. Existing files there are kept, because they may be newer."""
     for path in folder.iterdir():
         existing = home / path.name
         if not os.path.lexists(existing) or (path.name in _NETWORK_FILES and not (home / GENESIS).exists()):

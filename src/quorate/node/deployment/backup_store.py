@@ -82,8 +82,7 @@ class BackupStore:
         return sorted(self._folder.glob("*.zip"), reverse=True)
 
     def _run_locked(self, work: Callable[[], Path]) -> BackupView:
-        """Run `work` under the lock. The worker thread holds the lock, as it keeps running if its caller is
-        cancelled."""
+        """Run `work` under the lock. The thread holds it, because the thread outlives a cancelled caller."""
         if not self._busy.acquire(blocking=False):
             raise WorldError(
                 "another backup is being written or checked",

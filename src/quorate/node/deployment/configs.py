@@ -175,8 +175,8 @@ def first_config(home: Path, name: str, providers: int = 1) -> NodeConfig:
 
 
 def linked(configs: Sequence[NodeConfig], desk: str, listens: Sequence[str], dials: Sequence[str]) -> list[NodeConfig]:
-    """Add addresses to `configs`: the admission endpoint `desk`, each process's entry of `listens`, and peers'
-    `dials`."""
+    """Return `configs` with their addresses. Each process listens at its entry of `listens`, and is reached by the
+    others at its entry of `dials`. `desk` is the address of the admission endpoint."""
     return [
         replace(config, desk=desk, listen=listen, connect=tuple(other for other in dials if other != own))
         for config, listen, own in zip(configs, listens, dials, strict=True)

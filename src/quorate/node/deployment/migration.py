@@ -117,8 +117,8 @@ def _build_directory(home: Path, target: Path) -> Iterator[Path]:
 
 
 def _sync_disk(folder: Path) -> None:
-    """Call syncfs(2). It is far cheaper than an fsync per file; unlike sync(2), it reports errors and flushes one
-    disk."""
+    """Flush the disk of `folder` with syncfs(2). That is far cheaper than an fsync per file. Unlike sync(2), it reports
+    errors and leaves other disks alone."""
     import ctypes
 
     if not (syncfs := getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)):
@@ -192,8 +192,8 @@ def _copy_file(entry: os.DirEntry[str], target: str) -> None:
 
 
 def _replace_first(home: Path, copy: Path, carry_over: CarryOver) -> None:
-    """Replace a 0.1.0 home's files, and move the old ones to `copy`. The home itself is locked and may be a mount
-    point."""
+    """Replace the files of a 0.1.0 home with converted ones, and move the old ones to `copy`. The home itself is never
+    renamed, because it carries the lock and may be a mount point."""
     carried, old = home / CARRIED, home / CARRIED / "old"
     if old.exists() and not any(old.iterdir()):  # nothing has moved, so release 0.1.0 may have run again since
         shutil.rmtree(home / _UNFINISHED, ignore_errors=True)

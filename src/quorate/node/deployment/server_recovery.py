@@ -53,8 +53,7 @@ def write_recovery_file(home: Path, target: Path) -> Backup:
 
 
 def consent_to_continue(home: Path) -> None:
-    """Let the sequencer stop waiting for the members that keep ledger copies. Raise PolicyRefused if it is not
-    waiting."""
+    """Let the sequencer stop waiting for the members with ledger copies. Raise PolicyRefused if it is not waiting."""
     _require_sequencer(home)
     path = home / "sequencer" / CONTINUE_CONSENT
     replace_file(path, b"")
@@ -139,8 +138,7 @@ def _copy_contacts(folder: Path, member: Path) -> None:
 
 
 def _set_addresses(folder: Path, listen: str, public_host: str) -> None:
-    """Set the new addresses of the processes, and disable the API's TCP listener, which used the old machine's
-    address."""
+    """Set the processes' new addresses. Disable the API's TCP listener, which used the old machine's address."""
     for new in placed(folder, listen, public_host, Founding())[1]:
         moved = {name: getattr(new, name) for name in ("home", "name", "listen", "connect", "desk", "desk_listen")}
         save_config(replace(load_config(new.folder / "config.json"), door=TcpListener(), **moved))

@@ -21,8 +21,8 @@ T = TypeVar("T")
 
 
 def engine_for(key_file: Path | None) -> str:
-    """Return the path of a CometBFT that supports `key_file`, or else a generated key. Raise MissingEngine if none
-    does."""
+    """Return the path of a CometBFT program that supports the type of the key in `key_file` (by default ed25519). Raise
+    MissingEngine if there is none."""
     return str(find_engine(_key_type(key_file)))
 
 

@@ -154,8 +154,8 @@ class Releases:
 
 
 def _may_be_skipped(one: _Polled) -> bool:
-    """Return whether an offline member can be skipped. An old validator would permanently misapply the upgrade
-    block."""
+    """Return whether the upgrade may proceed without this member, which must be offline. A validator is never skipped:
+    if it returned with its old release, it would apply the upgrade block wrongly, and permanently."""
     return not one.reachable and one.member.role not in ("sequencer", "validator")
 
 

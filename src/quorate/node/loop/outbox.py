@@ -46,8 +46,7 @@ class Outbox(NamedTuple):
     def sealed(
         self, messages: Sequence[Outgoing], signed: dict[int, Signed], inline_blobs: dict[NodeId, list[bytes]]
     ) -> list[tuple[NodeId, bytes]]:
-        """Pack messages into envelopes, each with its recipient. A message that cannot be packed is logged and
-        skipped."""
+        """Return the envelopes with their recipients. A message that cannot be packed is logged and skipped."""
         try:
             return self.envelope_codec.seal(messages, signed, inline_blobs)
         except Exception as error:

@@ -60,8 +60,7 @@ def beginnings(store: Store, kind: str, size: int) -> Iterator[bytes]:
 
 
 def own_row(read: Callable[[], T]) -> T:
-    """Call `read` to decode a stored row. Raise WorldError if that fails, because the node's own disk is then
-    corrupt."""
+    """Call `read` to decode a stored row. Raise WorldError if that fails, because the disk is then corrupt."""
     try:
         return read()
     except (MalformedBytes, msgspec.MsgspecError):

@@ -331,8 +331,7 @@ class AuthorityRole(Role):
 
 
 async def _await_outcome(outcome: _Outcome | None, fix: str) -> None:
-    """Wait for a transaction's outcome, and raise a refusal or timeout. The future is shared, so it is not
-    cancelled."""
+    """Wait for a transaction's outcome, and raise on refusal or timeout. The shared future is never cancelled."""
     if outcome is None:
         return
     await asyncio.wait([outcome], timeout=LEDGER_WAIT_S)

@@ -91,8 +91,7 @@ class MemberWheels:
             self._unpaid.remove(lock)
 
     async def _prepare(self, key: bytes, source: NodeId, modules: Sequence[Module]) -> AsyncExitStack:
-        """Fetch and prepare the packages. Jobs with the same lock file are serialized, so each wheel is fetched
-        once."""
+        """Fetch and prepare the packages. Jobs with the same lock file run in turn, to fetch each wheel once."""
         store = self._native.store
         lock = NO_PACKAGES
         held = AsyncExitStack()
@@ -152,8 +151,7 @@ class MemberWheels:
         return False
 
     async def _serve_range(self, peer: NodeId, sha256: Digest, offset: int, size: int) -> bytes | None:
-        """Serve a range of a package to a peer, but only one from the provider's index that any job could read
-        anyway."""
+        """Serve part of a package to a peer, but only if it is from the index and any job could read it anyway."""
         is_lent = self._native.capabilities and self._files.is_public(sha256)
         return await file_range(self._files, sha256, offset, size) if is_lent else None
 

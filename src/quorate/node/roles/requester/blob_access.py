@@ -14,8 +14,7 @@ from quorate.node.retention.expiry_index import ExpiryIndex
 
 
 class BlobAccess:
-    """A job's providers may fetch its blobs while it is open. Anybody may fetch the programs and states of
-    contracts."""
+    """Lets a job's providers fetch its blobs while it is open, and anybody the programs and states of contracts."""
 
     def __init__(self, live: Mapping[bytes, JobState], expiry_index: ExpiryIndex, began_ms: int) -> None:
         self._began_ms = began_ms

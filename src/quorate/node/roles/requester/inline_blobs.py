@@ -23,8 +23,7 @@ SCRIPTS_MAX = 16
 
 
 class InlineBlobs:
-    """Sends a job's input every time, and a program only the first time. A provider still requests any blob it
-    lacks."""
+    """Inlines a job's input every time, and a program only the first time. Providers request any blob they lack."""
 
     def __init__(self, blobs: Blobs) -> None:
         self._blobs = blobs

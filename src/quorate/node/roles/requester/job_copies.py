@@ -370,8 +370,7 @@ class JobCopies:
         return known is None or known.stage != "done" or known.settlement is None or known.detail == ABANDONED
 
     async def _restore_job(self, state: JobState, provider: NodeId) -> bool:
-        """Restore a job, even if some blobs are still unavailable. Return whether the job and its blobs are
-        complete."""
+        """Restore a job even if some blobs are unavailable. Return whether the job and its blobs are complete."""
         if state.job_id in self._jobs.live:  # wait until the job as restored from the backup has ended
             return False
         # A job belongs to its signer's tenant. Wait if the restored store has that key in no or another tenant.
