@@ -1,4 +1,4 @@
-"""The seven steps of a job with their times, and the votes of its members, read from its state."""
+"""Builds the views of a job's progress from its state: the seven steps with their times, and the providers' votes."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def build_timeline(state: JobState) -> tuple[StepView, ...]:
 
 
 def _list_step_ends(state: JobState) -> list[tuple[StepName, int, str]]:
-    """Return the name, end time and detail of each step in a job's timeline except payment.
+    """Return the name, end time and detail of each step in a job's timeline except "settle".
 
     The time is in Unix milliseconds, and is 0 unless the step succeeded.
     """
@@ -48,7 +48,7 @@ def _list_step_ends(state: JobState) -> list[tuple[StepName, int, str]]:
     agreed = last.tally.agreed if last.tally and last.tally.outcome == "accepted" else ()
     decided = max((slot.opened_ms or last.closed_ms for slot in last.slots if slot.member in agreed), default=0)
     could_not_run = last.tally and last.tally.failed and not agreed
-    answered = answered or len(agreed)  # the node's own run needs no commitment
+    answered = answered or len(agreed)  # a job that runs on the requester's own node has no commitments to count
     return [
         ("submit", state.submitted_ms, ""),
         ("match", state.escrow_ms, f"{len(state.roster.entries)} could run it" if state.roster else ""),
@@ -60,9 +60,8 @@ def _list_step_ends(state: JobState) -> list[tuple[StepName, int, str]]:
 
 
 def _build_settlement_step(state: JobState, began: int) -> StepView:
-    """Return the payment step of a job's timeline. `began` is when it could start, in Unix milliseconds, or 0 if it
-    cannot yet.
-    """
+    """Return the "settle" step of a job's timeline. `began` is its earliest start in Unix ms, or 0 if not yet
+    reached."""
     if state.settled_ms:
         return StepView(
             name="settle",

@@ -1,12 +1,12 @@
-"""The path of a job from submission to settlement as seven calls, one for each directory of the package.
+"""The path of a job from submission to settlement, written as seven plain function calls.
 
     admit ──▶ match ──▶ assign ──▶ run ──▶ tally ──▶ settle ──▶ conclude
     Job       Agreement  Assignment Claim   Verdict   Settlement Outcome
 
-Read this module first. It runs in one process without messages. Nobody crashes, and providers may lie only
-about their results. Time and randomness are arguments. Nodes run the same seven steps over messages, as the table in
-`requester/lifecycle.py`. A property test checks that both lead to the same verdict, payments and outcome if nothing
-fails. Nothing is signed here, so there is no receipt; a node builds it in `requester/receipt.py`.
+Read this module first. It runs in one process without messages. Nothing crashes, and the only misbehaviour is a false
+result from a provider. Time and randomness are arguments. Real nodes run the same steps over messages, driven by the
+table in `requester/lifecycle.py`. A property test checks that both give the same verdict, payments and outcome if
+nothing fails. Nothing is signed here, so there is no receipt; a node builds that in `requester/receipt.py`.
 """
 
 from __future__ import annotations
@@ -45,9 +45,8 @@ from quorate.verify.methods import method_of
 
 
 class Executor(NamedTuple):
-    """One provider: the key for which inputs are encrypted, the engine that runs programs, and its source of randomness
-    for one claim, from which a nonce of 32 bytes is drawn first.
-    """
+    """One provider. `seal_key` decrypts its inputs, and `execute` runs a program. `draw` supplies the random bytes for
+    one claim, of which the first 32 become the claim's nonce."""
 
     seal_key: SealKey
     execute: Callable[[bytes], Execution]
@@ -87,7 +86,7 @@ class MemberWork(NamedTuple):
 
 
 class Walked(NamedTuple):
-    """The values of the whole path, one for each step. `work` has the assignments and claims of all rounds."""
+    """The value that each of the steps produced. `work` has the assignments and claims of all rounds."""
 
     job: Job
     agreement: Agreement
@@ -179,7 +178,7 @@ def _find_common_failure(ballot: Ballot) -> str:
 def run(terms: JudgedTerms, job: Job, cohort: Cohort, world: Surroundings) -> tuple[MemberWork, ...]:
     """Step 4: let each member of the round run the program and make its claim.
 
-    The first commitment may decide that more members must run it.
+    In a spot check, the first member's commitment determines whether further members must run the program too.
     """
     method = method_of(terms.agreement.proof)
     number = cohort.number

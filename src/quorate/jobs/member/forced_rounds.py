@@ -1,17 +1,18 @@
-"""How a member turns to the ledger if the requester's side stalls or cheats after the member has committed (protocol
-R7).
+"""Gets a provider paid through the ledger if the requester stalls or cheats after the provider has committed (R7).
 
-    patience ends ──▶ asked ──windows open──▶ reveal ──commit window over──▶ close ──▶ (Settlement)
-                       │ alone in its round and with a DeliveryAck in hand it settles by itself first
-                       └ its RoundClose is refused ──▶ plain: the same without it
+In a *forced round* the ledger holds the vote itself, in two time windows: one for commitments (hashes of results) and
+one for reveals. `LeaseState.forced` tracks the provider's progress:
 
-The member waits as long as the job's timeouts allow, but never beyond `settle_by_ms`. So it does not end a job that
-others still run or that has a round left. It repeats its transactions until it knows the settlement. Otherwise it could
-lose its bond: a commitment that is posted here must be revealed before the windows end. The node adds a sealed copy of
-the reveal, in case the member loses its store.
+    timeout ──▶ asked ──windows open──▶ window ──commitment posted──▶ reveal ──result revealed──▶ close
 
-Another member may force a round that it has lost, while the job goes on. The ledger then does not close the agreement
-after the windows, and this member waits for the requester's side as before.
+A provider that is alone in its round and has a DeliveryAck first tries to settle directly ("settle"). If the ledger
+refuses a ForceRound that includes the requester's RoundClose, the provider retries without it ("plain").
+
+The provider waits as long as the job's timeouts allow, but never beyond `settle_by_ms`, so it does not end a job that
+others still run or that has a round left. It repeats its transactions until it sees the settlement, because it loses
+its bond if a posted commitment is not revealed in time. The node attaches an encrypted copy of the reveal, in case the
+provider loses its store. If another member forces a round that it lost while the job continues, the ledger leaves the
+agreement open after the windows, and this provider goes on waiting for the requester.
 """
 
 from __future__ import annotations
@@ -42,10 +43,10 @@ RETRY_MS = 5_000
 MARGIN_MS = 250
 """Wait this much longer than a window lasts, so that the next transaction arrives after its end."""
 FORCE_AFTER_MS = 30_000
-"""How much longer than the timeouts of the job a member waits for the next message of the requester's side."""
+"""The grace period that a provider adds to the job's timeouts while it waits for the requester's next message."""
 REVEALING = ("reveal", "close")
 CLOSE_FAULTS = ("close_malformed", "close_conflict", "audit_seed_wrong", "commit_mismatch", "bad_signature")
-"""Refusals that are the fault of the requester's node: it gave this member a bad RoundClose."""
+"""The ledger's refusal codes which mean that the requester's node gave this provider an invalid RoundClose."""
 
 
 def next_tick_ms(state: LeaseState) -> Millis:
@@ -59,11 +60,9 @@ def next_tick_ms(state: LeaseState) -> Millis:
 def compute_patience_end(state: LeaseState) -> Millis:
     """Return when a provider stops waiting for the job's requester, and asks the ledger for its payment instead.
 
-    If it has computed that its result is accepted, it waits only for the requester's response. If it has revealed its
-    result, it also waits for further rounds. If it has only committed (sent a hash of its result), it waits for the
-    other providers of its round.
-
-    The time is in Unix milliseconds on the node's clock.
+    A provider that has only committed (sent a hash of its result) waits for the others in its round. One that has
+    revealed its result waits for the vote and any further rounds. One that has delivered an accepted result waits only
+    for the requester's response. The time is in Unix milliseconds on the node's clock.
     """
     timeouts = state.terms.timeouts
     terms = state.terms
@@ -106,20 +105,19 @@ def on_tick(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
 
 
 def on_windows_opened(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
-    """React, as a provider, when the ledger opens the periods in which a job's providers can post evidence of their
-    work.
+    """Handle the ledger's announcement that the job's providers can now post evidence of their work.
 
-    In a forced round (a vote on the ledger), the provider posts its commitment, the hash of its result, in the first
-    period. It reveals in the second, and then has the round closed. Before a cancellation, it posts its commitment to
-    earn the attempt fee. If its round may have earned the full price, it forces the round instead.
+    In a forced round, the provider posts its commitment in the first window, reveals in the second, and then has the
+    round closed. If the job is being cancelled, it posts its commitment to earn the attempt fee, or forces the round if
+    its result may have earned the full price.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
     if state.forced in REVEALING:
         return state, ()
     if event.cause == "force" and event.round < state.order.round and state.close is None:
-        # This round still runs, and a vote that is shown now could be copied. If the job goes on, this member can force
-        # its own round later.
+        # An earlier round was forced while this provider's round is still open, so a vote revealed now could be copied.
+        # If the job continues, this provider can force its own round later.
         return state, ()
     if event.cause != "force":
         if state.commit is None:
@@ -142,9 +140,10 @@ def on_windows_opened(state: LeaseState, event: WindowsOpened, now: Millis) -> L
 
 
 def on_windows_during_relay(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
-    """React like `on_windows_opened`, but also force a round whose outcome this provider does not know.
+    """Act like `on_windows_opened` for a provider that gets the others' reveals only through the requester's node.
 
-    Otherwise a requester could read the votes, forward none, and cancel the job for the attempt fees.
+    Also force the round if its vote looks undecided. Otherwise a requester could read the votes, forward none, and
+    cancel the job, paying only the attempt fees.
     """
     may_win = vote_of(build_own_claim(state).opening) is not None and is_vote_undecided(state)
     if may_win and event.cause != "force" and state.commit is not None and state.forced not in REVEALING:
@@ -155,7 +154,7 @@ def on_windows_during_relay(state: LeaseState, event: WindowsOpened, now: Millis
 def _may_earn_price(state: LeaseState) -> bool:
     """Return whether this provider could earn the job's full price by having the ledger hold the vote on the result.
 
-    A provider may not have heard from the others, so it does not wait to see that the vote is split.
+    If the agreement pays for split votes, any revealed vote qualifies, because the others' votes may never arrive.
     """
     if state.stage == "opened" and state.terms.pays_split_vote:
         return vote_of(build_own_claim(state).opening) is not None
@@ -163,8 +162,7 @@ def _may_earn_price(state: LeaseState) -> bool:
 
 
 def claim_attempt_fee(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
-    """Tell the ledger that this provider had started a job that is being cancelled, so that it earns the fee for an
-    attempt.
+    """Claim the attempt fee from the ledger for a cancelled job that this provider has started but not finished.
 
     `event` is the ledger's call for evidence. A run that is still in progress may yet commit to a result.
 
@@ -229,9 +227,9 @@ def on_transaction_refused(state: LeaseState, event: TransactionRefused, now: Mi
 
 
 def repost_transactions(state: LeaseState) -> tuple[Effect, ...]:
-    """Return the transactions that a provider must post again after a restart, to finish a job's vote on the ledger.
+    """Return the transactions of a forced round that a provider must post again, because a restart may have lost them.
 
-    They may have been lost on their way. There are none unless it has already posted the hash of its result.
+    There are none unless the provider has already posted its commitment.
     """
     if state.commit is None or state.forced not in REVEALING:
         return ()
@@ -338,10 +336,9 @@ def _build_force_reveal(state: LeaseState) -> Post:
 
 
 def _build_proof_check(state: LeaseState) -> tuple[Post, ...]:
-    """Return the transaction that has the ledger check the cryptographic proof of this provider's result, or nothing if
-    it needs no proof.
+    """Return the transaction that has the ledger verify the proof of this provider's result, if the result needs one.
 
-    The node adds the files.
+    The node fills in the proof's files.
     """
     opening = build_own_claim(state).opening
     if state.commit is None or not needs_check(opening.body, state.terms):

@@ -1,17 +1,17 @@
-"""The member's side of one assignment: checked, fetched, run, committed, revealed, delivered (messages 5 to 10).
+"""A provider's state machine for one assignment, called a *lease* (messages 5 to 10 of docs/spec/protocol.md).
 
     new ──Checked──▶ fetching ──Fetched──▶ running ──Ran──▶ committed ──RoundClose──▶ opened
-      └─ refused ──▶ done                     │                                         │ threshold seen
+          └─ refused ──▶ done                 │                                         │ threshold seen
                                               └─ CancelOrder ─▶ stopping ─▶ done        ▼
-    (cheated or stalled: ForceRound to the ledger)          done ◀──Settlement── delivered
+    (cheated or stalled: ForceRound to the ledger)               done ◀──Settlement── delivered
 
-If the job's method needs a proof, `proving` comes between `running` and `committed`. It has its own timeout. A
-member without a proof refuses, so that another one takes its position.
+If the job's proof method needs a cryptographic proof, the stage `proving` follows `running`, with its own timeout. A
+provider that fails to create the proof refuses the job, so that another provider replaces it.
 
-A member has one lease per agreement, because it is assigned in one round only. Its responses depend only on the saved
-state. So a repeated message gets the same bytes, and a restarted member continues from its last saved state (R4). The
-commitment is sent only after body and nonce are saved. After the lease is done, a member that was paid still sends its
-commitment, its reveal and the result if the requester's side requests them.
+A provider has one lease per agreement, because it is assigned in one round only. Its responses depend only on the saved
+state, so a repeated message gets an identical response, and a restarted provider continues where it stopped (rule R4).
+The commitment is sent only after the claim's body and nonce are saved. After the lease is done, a provider that was
+paid still sends its commitment, reveal and result if the requester's node requests them.
 """
 
 from __future__ import annotations
@@ -132,11 +132,11 @@ def step(state: LeaseState, event: LeaseEvent, now: Millis) -> LeaseStep:
 
 
 def must_save(before: LeaseState, after: LeaseState) -> bool:
-    """Return whether a provider must write the state of an assigned job to disk after it changed from `before` to
-    `after`.
+    """Return whether the change from `before` to `after` must be written to disk.
 
-    Work can start again, and other providers resend their reveals. The state itself is saved from the start: the ledger
-    may ask for evidence before the provider commits, and without the state it would not know that its bond is at stake.
+    Recoverable changes are skipped: unfinished work can restart, and other providers resend their reveals. The lease is
+    saved from the start, because the ledger may call for evidence before the provider commits, and a provider that had
+    lost the lease would not notice that its bond is at stake.
     """
     return _select_durable_fields(before) != _select_durable_fields(after)
 
@@ -165,7 +165,8 @@ def deadline(state: LeaseState) -> Millis | None:
 def _compute_voucher_deadline(state: LeaseState) -> Millis:
     """Return until when a provider that has committed waits for the voucher of a payment channel.
 
-    The job holds some of the channel's credits until then. The default wait for a slot is over, so it does not count.
+    The job reserves some of the channel's credits until then. The default transfer timeout (`SLOT_WAIT_MS`) includes a
+    day of waiting for a free worker. That wait is over by now, so the shorter `TRANSFER_MS` is used instead.
     """
     terms = state.terms
     if terms.timeouts.transfer_ms != SLOT_WAIT_MS:
@@ -207,9 +208,7 @@ def _on_tick_while_running(state: LeaseState, event: LeaseTick, now: Millis) -> 
 def _on_tick_after_commit(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
     """Handle a timer after the provider has committed to its result: ask the ledger for payment when that is due.
 
-    If a payment channel pays, end the work on the job when no voucher has come in time instead.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
+    For a job paid through a channel, end the lease instead if the voucher is overdue.
     """
     if not state.terms.channel:
         return forced_rounds.on_tick(state, event, now)
@@ -226,9 +225,8 @@ def is_at_work(state: LeaseState) -> bool:
 
 
 def owes_no_result(state: LeaseState) -> bool:
-    """Return whether this provider has no result to deliver: it produced none, or the ledger has ended the job without
-    an accepted result.
-    """
+    """Return whether this provider has nothing to deliver: it has no result, or the job settled without accepting
+    any."""
     return state.body is None or bool(state.settlement and not decode(state.settlement.event, Settlement).accepted)
 
 
@@ -290,7 +288,7 @@ def _on_running(state: LeaseState, event: Running, now: Millis) -> LeaseStep:
 
 
 def _on_repeating(state: LeaseState, event: Repeating, now: Millis) -> LeaseStep:
-    """Ask the requester's node to wait while this provider finds the bill of a crash."""
+    """Ask the requester's node for more time while this provider reruns a crashed program to measure the fuel used."""
     return state, (build_started(state, is_repeating=True),)
 
 
@@ -351,7 +349,7 @@ def _commit(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
     state = _enter_stage(
         state, "committed", now, body=event.body, nonce=event.nonce, final=event.final, use=event.use or msgspec.UNSET
     )
-    # Without an escrow, the acknowledgement is the member's signature under the agreement.
+    # A job paid through a channel has no escrow, so this acknowledgement is the provider's signature on the agreement.
     state, signature = _on_lingering(state, Lingering(), now) if state.terms.channel else (state, ())
     return state, (*signature, Send(state.node, build_own_claim(state).commit))
 
@@ -403,9 +401,8 @@ def _is_paid(state: LeaseState) -> bool:
 
 
 def _repeat_response(state: LeaseState) -> tuple[Effect, ...]:
-    """Return the messages that tell the requester again how far this provider has come with the job: its refusal,
-    acknowledgement, start or commitment to a result.
-    """
+    """Return the messages that report this provider's progress to the requester again: its refusal, acknowledgement,
+    start or commitment to a result."""
     if state.refusal:
         return (build_ack(state),)
     if state.body is not None and (state.stage in BALLOT or _is_paid(state)):
@@ -444,12 +441,10 @@ def _on_stopped(state: LeaseState, event: Stopped, now: Millis) -> LeaseStep:
 
 
 def _on_windows_while_working(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
-    """React when the ledger calls for evidence about a job that this provider is still fetching or running.
+    """Handle the ledger's call for evidence about a job that this provider is still fetching or running.
 
-    If the requester has told only the ledger that the job ends, a run that is paid by its resource use stops too: no
-    more of it would be paid.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
+    If the job is being cancelled or settled and the run is paid by its resource use, stop the run, because further work
+    would not be paid. The requester may have notified only the ledger.
     """
     state, effects = forced_rounds.on_windows_opened(state, event, now)
     if event.cause not in ("cancel", "settle") or not state.is_paid_by_use:
@@ -497,7 +492,8 @@ def _on_message_after_commit(state: LeaseState, event: Received, now: Millis) ->
     if isinstance(value, Opening):
         return _on_peer_reveal(state, event, value, now)
     if isinstance(value, DeliveryAck) and event.sender == state.node:
-        # The first one counts. Each is signed again, so keeping the last would mean saving every repetition.
+        # Keep the first DeliveryAck. Each repeat has a new signature, so keeping the last would cost a disk write each
+        # time.
         return (state if state.delivery_ack else msgspec.structs.replace(state, delivery_ack=event.evidence)), ()
     if isinstance(value, RoundAbort) and event.sender == state.node:
         return msgspec.structs.replace(state, since_ms=now), ()
@@ -540,13 +536,10 @@ def _on_round_closed(state: LeaseState, close: RoundClose, signed: Signed, now: 
 
 
 def _on_peer_reveal(state: LeaseState, event: Received, value: Opening, now: Millis) -> LeaseStep:
-    """Record the vote `value` that another provider has revealed, and deliver this provider's result if enough votes
-    now agree with it.
+    """Record the vote `value` that another provider has revealed, and deliver the result if enough votes now agree.
 
-    `event` is the message that carried the vote. The requester's node may forward a reveal, but only one that matches
-    its commitment, so that a false one cannot displace the true one.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
+    `event` is the message that carried the vote. A reveal forwarded by the requester's node is accepted only if it
+    matches its commitment, so that a forged reveal cannot displace the real one.
     """
     if event.sender != value.member and not (event.sender == state.node and is_valid_peer_reveal(state, value)):
         return state, ()
@@ -567,8 +560,8 @@ def _deliver_if_accepted(state: LeaseState, now: Millis) -> LeaseStep:
     if state.close is None:
         return state, ()
     if state.terms.is_joint and vote_of(build_own_claim(state).opening) is None:
-        # The owner needs this share if the others agree and one of them lies. The liar could withhold its reveal
-        # from this member.
+        # In a job on secret shares, deliver without counting votes. The owner needs this share if another member
+        # delivers a false one, and that member could withhold its reveal to block the count here.
         return state, (Send(state.node, build_delivery(state), after_save=False),)
     close = decode_round_close(state.close.body)
     proof = state.terms.proof
@@ -602,7 +595,7 @@ def _on_transaction_refused(state: LeaseState, event: TransactionRefused, now: M
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    if event.status == "unknown_agreement":  # it was settled more than a day ago, while this member was away
+    if event.status == "unknown_agreement":  # the job was settled over a day ago, while this node was offline
         return _enter_stage(state, "done", now, force_due_ms=Millis(0)), ()
     return forced_rounds.on_transaction_refused(state, event, now)
 
@@ -640,11 +633,10 @@ def _on_abandoned(state: LeaseState, event: Abandoned, now: Millis) -> LeaseStep
 
 
 def _bill_for_reveal(state: LeaseState) -> tuple[Effect, ...]:
-    """Return the provider's bill for a result that it reveals, if a payment channel pays for the job, and otherwise
-    nothing (docs/adr/market.md).
+    """Return the provider's bill for the result that it reveals, or () unless a payment channel pays for the job.
 
-    The provider cannot turn to the ledger. It bills each job once: when it reveals its vote, because that identifies
-    the result, or else when its work ends.
+    Such a job has no escrow from which the ledger could pay (docs/adr/market.md). The provider bills it once: when it
+    reveals its vote, because that identifies the result, or else when its work ends.
     """
     offer = state.context.offer
     if not state.terms.channel or offer is None:
@@ -674,7 +666,7 @@ def _end_channel_lease(state: LeaseState, event: Vouchered | None, now: Millis) 
     if state.stage in ("stopping", "done") or not state.terms.channel:
         return state, ()
     if state.stage == "running" and state.is_paid_by_use:
-        return _stop_work(state, now)  # it is billed when its use is known
+        return _stop_work(state, now)  # the run is billed once it has stopped and its resource use is known
     stop: tuple[Effect, ...] = (Stop(),) if state.stage in ("running", "fetching") else ()
     return msgspec.structs.replace(state, stage="done", since_ms=now), (*stop, *_bill_for_attempt(state))
 

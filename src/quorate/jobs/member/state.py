@@ -1,4 +1,4 @@
-"""The state of one assignment at its member, and the events that change it. Only `lease.step` creates new states."""
+"""A provider's state for one assignment (a *lease*), and the events that change it through `lease.step`."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ LeaseStep: TypeAlias = "tuple[LeaseState, tuple[Effect, ...]]"
 
 
 class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
-    """A member's saved record of its work on one assignment.
+    """A provider's saved record of its work on one assignment.
 
-    `assignment` and `brief` are as they were received. `body` and `nonce` are the claim; they are saved before its
-    commitment is sent. `runs` counts the starts of the program: more than one means that the process died in between.
-    `forced` is the step of a forced round, or empty. `reported` is set once the ledger was told that the requester's
-    node contradicted itself. Only a measured run has a `use`.
+    `assignment` and `brief` are stored as received. `body` and `nonce` make up the claim, and are saved before its
+    commitment is sent. `runs` counts the program's starts: more than one means that the process died in between.
+    `forced` is the current step in `forced_rounds`, or empty. `reported` is set once conflicting signed messages of the
+    requester's node were reported to the ledger. `use` is the run's resource use, if it was measured.
     """
 
     agreement_id: Digest
@@ -116,7 +116,8 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def repeat_ms(self) -> int:
-        """How much longer than the job's time limit the other members may need, if this provider's run has failed."""
+        """The extra milliseconds that the other members may need to rerun a crashed program; 0 unless this run
+        failed."""
         if self.body is None or self.body.vote.status == RunStatus.SUCCESS:
             return 0
         return compute_repeat_ms(self.job.core, find_funding_protocol(self.context.escrow))
@@ -178,17 +179,16 @@ class Lingering(msgspec.Struct, frozen=True):
 
 
 class Running(msgspec.Struct, frozen=True):
-    """Keys and commitments are correct, and the program has started."""
+    """The input was decrypted and matches its commitments, and the program has started."""
 
 
 class Repeating(msgspec.Struct, frozen=True):
-    """The program has crashed, and the repeats that find its bill go on beyond the job's time limit."""
+    """The program has crashed, and the reruns that measure its fuel for billing have passed the job's time limit."""
 
 
 class Ran(msgspec.Struct, frozen=True):
     """The program has ended, and its sealed result and log are saved. `nonce` is 32 new random bytes. `final` is the
-    attestation of the enclave, if it ran in one.
-    """
+    enclave's attestation, if the program ran in an enclave."""
 
     body: ClaimBody
     nonce: bytes
@@ -197,7 +197,8 @@ class Ran(msgspec.Struct, frozen=True):
 
 
 class ProofMade(msgspec.Struct, frozen=True):
-    """The claim names its proof, or says that the run is too long for one. Proof and result are saved."""
+    """The prover has finished, and its proof and the result are saved. `body` names the proof, or marks the run as too
+    long to prove."""
 
     body: ClaimBody
     nonce: bytes
@@ -210,19 +211,19 @@ class ProofFailed(msgspec.Struct, frozen=True):
 
 
 class Unopenable(msgspec.Struct, frozen=True):
-    """The input does not match its commitments (R3). It cannot be shown who is at fault."""
+    """The input does not match its commitments (protocol rule R3). Nobody can prove which party caused this."""
 
     reason: str
 
 
 class Stopped(msgspec.Struct, frozen=True):
-    """No process of this lease is left."""
+    """All processes that ran this assignment have exited."""
 
     use: RunUse | None = None
 
 
 class OwnCommit(msgspec.Struct, frozen=True):
-    """This member's signed commitment, for the ledger."""
+    """The node has signed this provider's commitment, so that it can be posted to the ledger."""
 
     signed: Signed
 
@@ -238,7 +239,7 @@ class WindowsDuringRelay(msgspec.Struct, frozen=True):
 
 
 class LeaseTick(msgspec.Struct, frozen=True):
-    """The time that `lease.deadline` returned has come."""
+    """The timer that `lease.deadline` requested has fired."""
 
 
 LeaseEvent: TypeAlias = (
