@@ -106,13 +106,13 @@ def _build_unsupported_error(feature: str, field: str, fix: str) -> PolicyRefuse
 def _check_limits(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     """Raise AboveCap or TooLarge if the job exceeds the network's caps, or the memory limit for its kind of program."""
     check_caps(job, genesis)
-    asked_bytes = job.core.limits.memory_bytes
+    job_bytes = job.core.limits.memory_bytes
     bytes_max = LIMITS_MAX.memory_bytes
-    if asked_bytes > bytes_max and not kind_of(job.core.program).allows_large(job.core.program):
+    if job_bytes > bytes_max and not kind_of(job.core.program).allows_large(job.core.program):
         limit = f"{bytes_max // MIB} MiB, the maximum for this kind of program"
         fix = Fix("lower ", Options("memory_bytes"), ", or pass --runtime native, with which a script can have more")
         raise AboveCap(
-            f"the job requests {-(-asked_bytes // MIB)} MiB of memory, which is more than this kind of program may use",
+            f"the job requests {-(-job_bytes // MIB)} MiB of memory, which is more than this kind of program may use",
             field="memory_bytes",
             limit=limit,
             fix=fix,

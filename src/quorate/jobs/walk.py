@@ -159,8 +159,8 @@ def assign(terms: JudgedTerms, ballots: Sequence[Ballot]) -> Cohort | None:
         return None
     former = {seat.member for ballot in ballots for seat in ballot.seats}
     pool = tuple(member for member in terms.members if member not in former)
-    least = method_of(proof).needed(method_of(proof).width_at_start(number))
-    return Cohort(number, pool) if len(pool) >= least else None
+    needed = method_of(proof).needed(method_of(proof).width_at_start(number))
+    return Cohort(number, pool) if len(pool) >= needed else None
 
 
 def _is_decided(terms: JudgedTerms, last: Ballot) -> bool:
@@ -209,15 +209,15 @@ def _build_assignment(
     )
 
 
-def _run_member(job: Job, order: Assignment, world: Surroundings) -> MemberWork:
+def _run_member(job: Job, assignment: Assignment, world: Surroundings) -> MemberWork:
     """Do one member's work: decrypt the input, run the program, seal the result and make the claim."""
-    executor = world.executors(order.member)
+    executor = world.executors(assignment.member)
     tier = tier_of(job.core).member
     nonce = executor.draw(32)
-    place = Place(member=order.member, agreement=order.agreement, seal_key=executor.seal_key)
-    opened = tier.open(job, place, order.wrap, world.blob)
+    place = Place(member=assignment.member, agreement=assignment.agreement, seal_key=executor.seal_key)
+    opened = tier.open(job, place, assignment.wrap, world.blob)
     sealed = tier.seal(job, place, opened, executor.execute(opened.plaintext), executor.draw)
-    return MemberWork(order, build_claim(order, value_digest(order), sealed.body, nonce), sealed)
+    return MemberWork(assignment, build_claim(assignment, value_digest(assignment), sealed.body, nonce), sealed)
 
 
 def tally(terms: JudgedTerms, claims: Sequence[Claim], world: Surroundings) -> Ballot:

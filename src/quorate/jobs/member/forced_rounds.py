@@ -171,8 +171,8 @@ def claim_attempt_fee(state: LeaseState, event: WindowsOpened, now: Millis) -> L
     unpaid = state.started and state.body is None and not state.refusal
     if event.cause != "cancel" or not unpaid:
         return state, ()
-    shown = Cancel(network=state.order.network, agreement=state.agreement_id, evidence=(state.assignment,))
-    return state, (Post(shown, own=(build_cancel_ack(state).value,)),)
+    cancel = Cancel(network=state.order.network, agreement=state.agreement_id, evidence=(state.assignment,))
+    return state, (Post(cancel, own=(build_cancel_ack(state).value,)),)
 
 
 def post_commitment_if_closed(state: LeaseState) -> LeaseStep:

@@ -194,7 +194,7 @@ def _is_late(state: LeaseState, now: Millis) -> bool:
 
     `now` is the node's time in Unix milliseconds.
     """
-    return (due := _compute_report_deadline(state)) is not None and now >= due
+    return (due_ms := _compute_report_deadline(state)) is not None and now >= due_ms
 
 
 def _on_tick_while_running(state: LeaseState, event: LeaseTick, now: Millis) -> LeaseStep:
@@ -528,11 +528,11 @@ def _on_round_closed(state: LeaseState, close: RoundClose, signed: Signed, now: 
         # evidence against it (R8).
         proof = Equivocation(network=order.network, first=state.close, second=signed)
         return msgspec.structs.replace(state, reported=True), (Post(proof),)
-    told = (state.node, *(member for member in close.members if member != order.member))
+    recipients = (state.node, *(member for member in close.members if member != order.member))
     state, effects = _deliver_if_accepted(state, now)
     state, posts = forced_rounds.post_commitment_if_closed(state)
-    shown = (Send(member, build_own_claim(state).opening, after_save=False) for member in told)
-    return state, (*build_final_evidence(state), *shown, *effects, *posts, *bill)
+    reveals = (Send(member, build_own_claim(state).opening, after_save=False) for member in recipients)
+    return state, (*build_final_evidence(state), *reveals, *effects, *posts, *bill)
 
 
 def _on_peer_reveal(state: LeaseState, event: Received, value: Opening, now: Millis) -> LeaseStep:
