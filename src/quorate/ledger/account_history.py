@@ -1,7 +1,6 @@
-"""The last movements of an account, so that its owner can see where each credit came from and where it went.
+"""An account's recent payments (*movements*), which show its owner where each credit came from and went.
 
-A rule moves the money itself, and then calls `record_movement`. Money that is only held, as in an escrow, makes no
-movement.
+A ledger rule first moves the money, and then calls `record_movement`. Holding money, as in an escrow, is no movement.
 """
 
 from __future__ import annotations
@@ -27,10 +26,9 @@ def build_movement(state: State, amount_micro: int, why: str, job: bytes = b"", 
 
 
 def record_movement(state: State, key: NodeId, moved: Movement) -> State:
-    """Add a movement to the history of account `key`, dropping the oldest entry if the history is full, and update
-    its counts of earnings.
+    """Add a movement to the bounded history of account `key`, and update its earnings. This moves no money.
 
-    This moves no money. Contracts have no history, and movements of zero are not recorded.
+    Contracts have no history, and movements of zero are not recorded.
     """
     account = state.accounts.get(key)
     if account is None or not moved.amount_micro:
@@ -47,9 +45,7 @@ def record_movement(state: State, key: NodeId, moved: Movement) -> State:
 
 
 def record_settlement(state: State, requester: NodeId, settlement: Settlement) -> State:
-    """Add the payments of a finished job to the histories of its requester and of those who were paid. Lost bonds are
-    recorded elsewhere.
-    """
+    """Record a finished job's payments for its requester and its payees. Lost bonds are recorded elsewhere."""
     job = settlement.job
     state = record_movement(state, requester, build_movement(state, -settlement.paid_micro, "job", job=job))
     for paid in settlement.payments:

@@ -1,4 +1,7 @@
-"""Free balances, stakes and standing offers."""
+"""The ledger's rules for free balances, stakes and standing offers.
+
+Each rule takes a transaction in `call`, and returns the new state with the events to log, or raises Refusal.
+"""
 
 from __future__ import annotations
 
@@ -29,10 +32,7 @@ OFFER_TERM_MS_MAX = 30 * DAY_MS
 
 
 def transfer_credits(state: State, call: Incoming[TransferCredits]) -> Done:
-    """Move credits from the signer's free balance to another account, or donate them to the common treasury.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Move credits from the signer's free balance to another account, or donate them to the common treasury."""
     amount = call.value.amount_micro
     is_donation = is_common_treasury(state, call.value.to)
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
@@ -48,10 +48,7 @@ def transfer_credits(state: State, call: Incoming[TransferCredits]) -> Done:
 
 
 def deposit_stake(state: State, call: Incoming[DepositStake]) -> Done:
-    """Move money from the signer's free balance to its stake, which backs all of its agreements together.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Move money from the signer's free balance to its stake, which backs all of its agreements together."""
     amount = call.value.amount_micro
     account = state.accounts[call.signer]
     refuse_if(amount == 0, Status.AMOUNT_ZERO)
@@ -64,14 +61,11 @@ def deposit_stake(state: State, call: Incoming[DepositStake]) -> Done:
 
 
 def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
-    """Start returning a part of the signer's stake (its collateral) to its free balance, which happens after a waiting
-    period.
+    """Start returning part of the signer's stake to its free balance. The money is free after a waiting period.
 
     The remaining stake must cover the treasury's loan. It must also cover one bond (the network's fixed penalty) while
     the account has a valid offer or hosts a service. Stake that is locked for jobs with a higher bond comes on top of
     the greater of loan and bond.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     amount = call.value.amount_micro
     account = state.accounts[call.signer]
@@ -93,12 +87,9 @@ def take_stake(state: State, call: Incoming[TakeStake]) -> Done:
 
 
 def get_holdings(state: State, key: NodeId, now_ms: int) -> Holdings | None:
-    """Return the money of account `key` as a transaction at `now_ms` would find it, or None if there is no such
-    account.
+    """Return the money of account `key` at the Unix time `now_ms`, or None if there is no such account.
 
     An idle ledger produces no block when money becomes free, so this releases what is due in a copy of the state.
-
-    `now_ms` is in Unix milliseconds.
     """
     later = release_due_funds(state, now_ms) if now_ms // HOUR_MS > state.swept_hour else state
     if is_common_treasury(state, key):
@@ -168,11 +159,7 @@ def check_expiry(expires_ms: int, block: BlockContext) -> None:
 
 
 def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
-    """Publish a provider's offer to run jobs at its prices, which is binding until it expires. Posting it again changes
-    nothing.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Publish a provider's offer to run jobs, which is binding until it expires. A repeat changes nothing."""
     signed = call.value.offer
     now = call.block.time_ms
     refuse_if(signed.noun != "offer", Status.MALFORMED, signed.noun)
@@ -185,7 +172,7 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
     refuse_if(offer.network != state.network, Status.OTHER_NETWORK)
     refuse_if(not call.signer == signed.signer == offer.provider, Status.NOT_AUTHORISED)
     key = body_digest("offer", signed.body)
-    if state.accounts[call.signer].answer_by_ms:  # who posts an offer is there, even if it missed a roll call
+    if state.accounts[call.signer].answer_by_ms:  # posting an offer counts as answering a roll call
         state = with_account(state, call.signer, answer_by_ms=0)
     if key in state.offers:
         return Done(state)
@@ -198,7 +185,7 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
     refuse_if(is_too_old, Status.PROTOCOL_TOO_OLD, f"protocol {state.protocol} is in force")
     refuse_if(offer.issued_ms <= account.withdrawn_ms, Status.OFFER_WITHDRAWN, f"issued by {account.withdrawn_ms}")
     refuse_if(not account.operator, Status.NOT_ADMITTED)
-    # Stake that backs sureties cannot also back the ordinary bond of the jobs that this offer may win.
+    # Stake that is locked for higher bonds cannot also back the ordinary bond of jobs that this offer may win.
     unbound = account.stake_micro - account.bound_micro(now)
     refuse_if(unbound < genesis.bond_micro, Status.STAKE_TOO_LOW, f"bond {genesis.bond_micro}")
     refuse_if(get_score(state, call.signer) < gate, Status.REPUTATION_TOO_LOW, f"gate {gate}")
@@ -213,8 +200,6 @@ def withdraw_offer(state: State, call: Incoming[WithdrawOffer]) -> Done:
     """Withdraw the signer's offers that were issued up to the given time, including those that are still in transit.
 
     Nothing changes if the account cannot have offers, or has already withdrawn up to that time.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     account = state.accounts[call.signer]
     issued_ms = call.value.issued_ms

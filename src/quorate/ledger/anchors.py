@@ -1,4 +1,7 @@
-"""Anchors of logs. The ledger keeps the last one of each log, and takes only one that continues it."""
+"""Anchors: the size and Merkle root of an account's append-only log, recorded on the ledger.
+
+The ledger keeps the last anchor of each log, and accepts a new one only if it extends that one.
+"""
 
 from __future__ import annotations
 
@@ -12,20 +15,15 @@ from quorate.model.units import Digest, Millis, NodeId
 
 
 def get_last_anchor(state: State, account: NodeId, log: Digest) -> AnchorRecord | None:
-    """Return the size and Merkle root (the anchor) that the account last recorded on the ledger for its append-only log
-    with the id `log`, or None.
-    """
+    """Return the account's last anchor for the log with the id `log`, or None."""
     owner = state.accounts.get(account)
     return next((record for record in owner.anchors if record.anchored.log == log), None) if owner else None
 
 
 def anchor_log(state: State, call: Incoming[Anchor]) -> Done:
-    """Record the size and Merkle root of the signer's append-only log on the ledger (an anchor), if they extend the
-    previous record.
+    """Record an anchor of the signer's log. Raise Refusal unless it extends the previous anchor.
 
     Repeating the same size and root changes nothing, so an anchor keeps its first timestamp.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     value = call.value
     last = get_last_anchor(state, call.signer, call.value.log)

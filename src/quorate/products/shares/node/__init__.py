@@ -1,1 +1,1 @@
-"""The provider's side of jobs on secret shares: its plugin and `engine`, each `session`, and their memory."""
+"""The provider's side of jobs on secret shares. `engine` has the plugin, and `session` talks to the other members."""

@@ -1,6 +1,8 @@
-"""The engine of a provider that serves shares jobs. It joins a party's worker to the two other members, and passes all
-other tasks on (docs/adr/secret-shares.md). Frames take no turn of the node, and nothing of a session is saved before
-its claim."""
+"""The engine with which a provider acts as one of the three parties of a job on secret shares.
+
+It connects the party's worker to the two other members, and delegates all other tasks (docs/adr/secret-shares.md).
+Frames bypass the node's message queue, and nothing of a session is saved before the provider's claim.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ from quorate.products.shares.node.session import PartySession
 log = logging.getLogger("quorate.node")
 
 ENDED_MAX = 64
-"""So many ended sessions still answer a peer that comes late, so that it need not wait for its clock."""
+"""This many ended sessions still respond to a late peer, so that it need not wait for its timeout."""
 
 
 def party_host(local: LocalWorkers, node: Node) -> PartyHost:
@@ -39,7 +41,7 @@ def party_host(local: LocalWorkers, node: Node) -> PartyHost:
 
 
 class PartyHost(ProviderPlugin):
-    """Lets a provider compute on shares."""
+    """The plugin that lets a provider compute on shares."""
 
     def __init__(self, node: Node, workers: PartyWorkers, cores: CoreLimit = NO_CORE_LIMIT) -> None:
         self.workers = workers
@@ -54,7 +56,7 @@ class PartyHost(ProviderPlugin):
 
 
 class WithSessions:
-    """An `Engine`. As many parties compute at once as the offer has slots."""
+    """An `Engine` that runs party tasks, at most one per slot of the offer, and passes other tasks to `others`."""
 
     def __init__(self, others: Engine, workers: PartyWorkers, ports: Ports, offer: Offer, cores: CoreLimit) -> None:
         self._others, self._workers, self._ports = others, workers, ports
@@ -84,7 +86,7 @@ class WithSessions:
     async def cancel(self, task_id: bytes) -> bool:
         if task_id not in self._runs:
             return self._memory.cancel(task_id) or await self._others.cancel(task_id)
-        if not self._runs[task_id].cancelling():  # a second time would interrupt the wait for its worker
+        if not self._runs[task_id].cancelling():  # a second cancel would interrupt the wait for its worker
             self._runs[task_id].cancel()
         await asyncio.wait([self._runs[task_id]])
         return True
@@ -95,7 +97,7 @@ class WithSessions:
         await self._others.close()
 
     def _arrived(self, sender: NodeId, frame: bytes) -> None:
-        """Nothing is kept for a session that has not begun here. Its peers speak again when they are greeted."""
+        """Pass a frame to its session. Drop it if that has not begun here: peers send again once they are greeted."""
         agreement = frame[:DIGEST_BYTES]
         if session := self._talks.get(agreement) or self._ended.get(agreement):
             session.arrived(sender, frame)
@@ -118,7 +120,7 @@ class WithSessions:
             return _execution(task, session, running.result() if running.done() else PartyEnded())
         finally:
             session.unchecked = b""
-            session.step(Worked("worker"))  # tells the peers, unless they know of another end
+            session.step(Worked("worker"))  # notifies the peers, unless the session has already ended
             if not running.done():
                 await self.cancel(task.id)
             self._forget(task)
@@ -131,7 +133,7 @@ class WithSessions:
     async def _take_part(self, task: PartyTask, session: PartySession) -> PartyEnded:
         if not await session.until(lambda: session.state.slot):
             return PartyEnded()
-        # The core is a part of the slot, which all providers take in one order. So two sessions cannot deadlock.
+        # The core is acquired with the slot. All providers take slots in one order, so sessions cannot deadlock.
         async with self._slots, self._memory.for_party(task), self._cores.hold():
             session.step(SlotHeld())
             is_working = await session.until(lambda: session.state.stage == "working")
@@ -152,7 +154,7 @@ class WithSessions:
 
 
 async def _attempts(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
-    """Only an interrupted attempt is followed by another. A failed check ends the session."""
+    """Run the plan with the peers. An interrupted attempt is retried, but a failed check ends the session."""
     ended, now_s = PartyEnded(), asyncio.get_running_loop().time
     while await session.until(lambda: session.state.stage == "working"):
         began_s = now_s()
@@ -170,8 +172,8 @@ async def _attempts(task: PartyTask, session: PartySession, ask: AskParty) -> Pa
 
 
 async def _without_rounds(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
-    """A peer can finish as soon as this party has said that it is ready. So the party makes its share even if its own
-    session never began. Such a plan uses no masks."""
+    """Run a plan that needs no communication, and so no masks. A peer can finish as soon as this party has reported
+    that it is ready, so the party computes its share even if its own session never began."""
     ended = await ask(RunParty(task.module, task.trio.place, task.stdin, dict.fromkeys(task.trio.peers, bytes(32))))
     if not isinstance(ended, PartyEnded):
         raise WorldError(
@@ -203,9 +205,9 @@ def _execution(task: PartyTask, session: PartySession, ended: PartyEnded) -> Exe
 
 
 class OfferedMemory:
-    """Parties have slots of their own, but they share the memory of the offer with all other guests.
+    """Divides the offer's memory between parties, which have separate slots, and all other guests.
 
-    Counts each task at its limit. While no party wants memory, no guest waits here.
+    Each task counts at its memory limit. Other guests wait here only while a party holds or awaits memory.
     """
 
     def __init__(self, slots: int, slot_bytes: int) -> None:
@@ -217,7 +219,7 @@ class OfferedMemory:
         self._freed = asyncio.Event()
 
     def _fits(self, *more: int) -> bool:
-        """The engine has its own queue, and may run the largest of its guests at once."""
+        """Return whether all tasks and `more` fit, assuming that the engine runs its largest guests at once."""
         used = self._party_bytes
         return not used or used + sum(nlargest(self._slots, (*self._guests, *more))) <= self._bytes_max
 
@@ -228,7 +230,7 @@ class OfferedMemory:
 
     @contextlib.asynccontextmanager
     async def for_party(self, task: Task) -> AsyncIterator[None]:
-        """A party counts while it waits, so later guests cannot keep it out."""
+        """Reserve memory for a party. It counts while it waits, so that later guests cannot starve it."""
         self._party_bytes += task.limits.memory_bytes
         try:
             while not self._fits():
@@ -262,7 +264,7 @@ class OfferedMemory:
             self._wake()
 
     def cancel(self, task_id: bytes) -> bool:
-        """Whether that guest was waiting here."""
+        """Cancel a guest that is waiting for memory, and return whether it was waiting."""
         if turn := self._waiting.pop(task_id, None):
             turn.set()
         return turn is not None

@@ -1,4 +1,4 @@
-"""One session of a provider on the wire: it steps the machine of `mpc/session.py`, and carries the rounds."""
+"""The network side of a provider's session: it drives the state machine of `mpc/session.py` and exchanges rounds."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from quorate.mpc.session import FrameLost, Greeted, PartyPeer, SessionEvent, Ses
 from quorate.ports import Transport
 
 WAITING_MAX = 2
-"""A peer sends a piece only when it has this party's piece before. So an honest one is never further ahead."""
+"""The most queued frames per peer. An honest peer sends a piece only after it has received our previous piece."""
 
 
 @dataclass
 class _Inbox:
-    """The frames of one peer in the present attempt."""
+    """The frames received from one peer in the current attempt."""
 
     waiting: deque[bytes] = field(default_factory=deque)
     count: int = 0
@@ -30,8 +30,8 @@ class _Inbox:
 
 
 class PartySession:
-    """`seed` is fresh randomness. `awaited` has the peers whose pieces the present round still needs. `unchecked` is
-    the newest share of the result. The owner needs it if a liar lets only the other peer finish."""
+    """One party's session. `seed` is fresh randomness. `awaited` lists the peers that the current round waits for.
+    `unchecked` is the latest share of the result; the client needs it if a cheater lets only the other peer finish."""
 
     def __init__(self, task: PartyTask, transport: Transport, seed: bytes) -> None:
         trio = self.trio = task.trio
@@ -44,7 +44,7 @@ class PartySession:
             seed=seed,
             peers={place: PartyPeer() for place in order if place != trio.place},
             ahead=tuple(order[: order.index(trio.place)]),
-            # The claim of a failure has to arrive before the requester's own clock ends the job.
+            # A claim of failure must reach the requester before the requester's own timeout ends the job.
             ticks_left=task.transfer_ms * 3 // 4 // session.TICK_MS,
         )
         self.awaited: list[int] = []
@@ -59,7 +59,7 @@ class PartySession:
     def _node(self, place: int) -> NodeId:
         return self.trio.members[place - 1]
 
-    # The machine
+    # The state machine
 
     def step(self, event: SessionEvent) -> None:
         attempt = self.state.attempt
@@ -78,7 +78,7 @@ class PartySession:
         self._heard.clear()
 
     async def until(self, holds: Callable[[], object]) -> bool:
-        """Waits for a condition. False if the session has ended."""
+        """Wait until `holds()` is true. Return False if the session has ended."""
         while self.state.stage != "ended" and not holds():
             self._news.clear()
             await self._news.wait()
@@ -125,7 +125,7 @@ class PartySession:
     # Rounds
 
     def begin_attempt(self) -> dict[int, bytes]:
-        """Returns the secrets of its masks."""
+        """Set up the encrypted lines for a new attempt, and return the seeds of its masks by peer."""
         assert self._attempt < self.state.attempt, "keys and masks serve once"
         self._attempt, self.nonces = self.state.attempt, session.nonces_of(self.state)
         self._lines = {peer: SealedLine(self.trio, peer, self._attempt, self.nonces) for peer in self.trio.peers}
@@ -137,7 +137,7 @@ class PartySession:
         return self.state.stage == "working" and self.state.attempt == self._attempt
 
     async def exchange(self, messages: Mapping[int, bytes]) -> dict[int, bytes]:
-        """One round, piece against piece. Returns nothing if the attempt is over."""
+        """Exchange one round's messages with the peers, a piece at a time. Return {} if the attempt has ended."""
         if not self._is_on:
             return {}
         self._rounds += 1
@@ -160,7 +160,7 @@ class PartySession:
         return whole
 
     def _take(self, pieces: dict[int, list[bytes]], whole: dict[int, bytes]) -> bool:
-        """Opens the awaited pieces that are here. Returns whether no other can come."""
+        """Decrypt the awaited pieces that have arrived. Return whether there is nothing more to wait for."""
         for peer in [peer for peer in self.awaited if self._inboxes[peer].waiting]:
             inbox, line = self._inboxes[peer], self._lines[peer]
             try:
@@ -179,7 +179,7 @@ class PartySession:
         return all(self.state.peers[peer].has_ended for peer in self.awaited)
 
     def record(self, has_result: bool) -> SessionRecord:
-        """A party that has passed all checks has its result, whatever has become of its peers since."""
+        """Return the session's log record. A party with a checked result reports no error, even if a peer failed."""
         return SessionRecord(
             fault="" if has_result else self.state.fault,
             peer=0 if has_result else self.state.peer,

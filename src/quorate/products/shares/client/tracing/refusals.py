@@ -1,4 +1,4 @@
-"""What a program may not do with a secret, and what to write instead."""
+"""Errors for operations that a program cannot apply to a secret, with advice on what to write instead."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _OF_PANDAS = {
     "describe": "x.mean(axis=0), x.std(axis=0, ddof=1) and x.quantile([0, 0.25, 0.5, 0.75, 1], axis=0)",
     "rank": "(x.values[:, None] > x.values).sum(axis=1) + 1, in which equal values share their lowest rank",
 }
-"""Methods for which the function with the most similar name would compute something else."""
+"""Advice for pandas methods. For these, the numpy function with the most similar name computes something else."""
 _PREFIXES = {
     **dict.fromkeys(("lookup", "one_hot", "sigmoid", "rescale"), "qs"),
     **dict.fromkeys(("solve", "inv", "det", "norm"), "np.linalg"),

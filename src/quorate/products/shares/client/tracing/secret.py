@@ -1,7 +1,7 @@
-"""`Secret` stands for an array while a program is traced. It has a shape and a range, and no elements.
+"""`Secret` is the placeholder for an array while a program is traced. It has a shape and a range, but no elements.
 
-Every operator and numpy function ends in `apply`. That makes steps for the operators where it can, and else a step
-that the client does after them.
+Every Python operator and numpy function on it calls `apply`, which records steps for the three operators if it can, and
+otherwise a step that the client computes after they have finished.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _DTYPES = {"b": np.dtype(bool), "i": np.dtype(np.int64), "f": np.dtype(float)}
 
 @dataclass(frozen=True, eq=False)
 class ClientStep:
-    """A value that the client computes. `cause` is the first function on its way that the operators cannot do."""
+    """A value that the client computes. `cause` is the first function before it that cannot run on shares."""
 
     name: str
     arguments: tuple[Any, ...]
@@ -63,15 +63,15 @@ class ClientStep:
 
 @dataclass
 class Tracing:
-    """One run of a program's function."""
+    """The state of one traced run of a program's function."""
 
     recording: Recording
     columns: dict[Column, Secret] = field(default_factory=dict)
     client_steps: list[ClientStep] = field(default_factory=list)
     depth: int = 0
-    """How many calls of `apply` are open. The user wrote only the outermost."""
+    """The nesting depth of `apply`. Only the outermost call comes from the user's code."""
     warnings: dict[str, None] = field(default_factory=dict)
-    """The lines at which pandas would answer differently, in order and each once."""
+    """An ordered set of warnings about lines at which pandas would give a different result."""
 
     def warn(self, difference: str) -> None:
         if difference:
@@ -104,7 +104,7 @@ def _refused(*words: str) -> Callable[..., Any]:
 
 
 class LikeAnArray:
-    """Sends operators and numpy's functions to `apply`."""
+    """A mixin that forwards Python's operators and numpy's functions to `apply`."""
 
     __pandas_priority__ = 5000
 
@@ -158,7 +158,7 @@ class Secret(LikeAnArray):
         self.ndim = len(value.shape)
         self.size = prod(value.shape)
         self.raw = raw and self.size > 1
-        """Whether it has the data element by element, with no sum or other summary in between."""
+        """Whether the array still holds individual data values, and not a sum or another summary of them."""
         self._labels: like_pandas.Labels = None
 
     @property
@@ -203,13 +203,13 @@ class Secret(LikeAnArray):
         return apply("reshape", self, shape[0] if len(shape) == 1 else shape)
 
     def __getattr__(self, name: str) -> Any:
-        """`x.sum()` is `np.sum(x)`, and so on. pandas has a `where` that means something else."""
+        """Map `x.sum()` to `np.sum(x)`, and so on. `where` is excluded, because it means something else in pandas."""
         if _OTHER_NAMES.get(name, name) in SUPPORTED - {"where"}:
             return lambda *arguments, **keywords: _call_method(self, name, arguments, keywords)
         raise AttributeError(name) from None if name.startswith("_") else refusals.unsupported(name, SUPPORTED)
 
     def __repr__(self) -> str:
-        """`print([x])` comes here. Afterwards, a report of an error may show the variables."""
+        """Raise while tracing, as for `print([x])`. Later, return a description, which an error report may show."""
         return str(self) if TRACING.get() else f"<secret {self.dtype} of shape {self.shape}>"
 
     def __len__(self) -> int:
@@ -272,7 +272,7 @@ def _describe_call(name: str, arguments: Sequence[Any], keywords: Mapping[str, A
 
 
 def _call_method(x: Secret, name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
-    """Run `x.name(...)` with numpy's meaning. A Series or DataFrame has its own methods, which may mean more."""
+    """Run `x.name(...)` as numpy would, and warn if the method of a pandas Series or DataFrame would differ."""
     arguments, keywords = mapped(((x, *arguments), keywords), shared)
     found = apply(name, *arguments, **keywords)
     if x.tracing.depth or get_labels(x) is None or not isinstance(found, Secret):
@@ -283,7 +283,7 @@ def _call_method(x: Secret, name: str, arguments: tuple[Any, ...], keywords: dic
 
 
 def mapped(value: Any, change: Callable[[Any], Any]) -> Any:
-    """Applies `change` to everything inside lists, tuples and dicts. It must leave plain numbers as they are."""
+    """Apply `change` to each item inside nested lists, tuples and dicts. It must not change plain numbers."""
     if isinstance(value, dict):
         return {key: mapped(item, change) for key, item in value.items()}
     if not isinstance(value, list | tuple):
@@ -300,7 +300,7 @@ def secrets_in(value: Any) -> list[Secret]:
 
 
 def shared(value: Any) -> Any:
-    """A column of a table or of pandas is secret wherever it comes from. Outside a program it is a plain array."""
+    """Convert a table or a column, also from pandas, to a `Secret`. Outside a program, a column becomes plain."""
     tracing = TRACING.get()
     if isinstance(value, Secret):
         if value.tracing is not tracing:
@@ -319,7 +319,7 @@ def shared(value: Any) -> Any:
 
 
 def apply(name: str, /, *given: Any, **named: Any) -> Any:
-    """The numpy function of this name, on secrets or on plain numbers."""
+    """Apply the numpy function `name` to secrets or to plain numbers."""
     name = _OTHER_NAMES.get(name, name)
     if name not in SUPPORTED:
         raise refusals.unsupported(name, SUPPORTED)
@@ -334,10 +334,10 @@ def apply(name: str, /, *given: Any, **named: Any) -> Any:
     tracing.depth += 1
     try:
         found = _dispatched(name, arguments, keywords)
-    except (ValueError, IndexError, TypeError, OverflowError) as fault:  # numpy's word on a shape, axis or index
+    except (ValueError, IndexError, TypeError, OverflowError) as fault:  # numpy rejected a shape, axis or index
         raise BadPlan(f"{name}: {fault}") from None
     except BadPlan as fault:
-        fault.field = name  # the outermost call comes last, and is the one that the user wrote
+        fault.field = name  # the outermost call, which the user wrote, sets this last
         raise
     finally:
         tracing.depth -= 1
@@ -397,7 +397,7 @@ def _prepared(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -
 
 
 def _coded(labels: Any, other: Any) -> Any:
-    """What is compared with a column of categories is named by label, and held by number."""
+    """If `other` is a column of categories, translate the `labels` that it is compared with into its codes."""
     listed = other.categories if isinstance(other, Secret) else ()
     if isinstance(labels, Secret) and listed and labels.categories not in ((), listed):
         raise BadPlan(
@@ -436,12 +436,12 @@ def _on_shares(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any], 
 
 
 def on_client(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Secret:
-    """A step that the client does after the operators have finished."""
+    """Record a step that the client computes after the operators have finished, and return its result."""
     secrets = secrets_in((arguments, keywords))
     cause = next((x.value.cause for x in secrets if isinstance(x.value, ClientStep)), name)
     raw = any(x.raw for x in secrets) and name not in ("solve", "det")
     if raw and name in _SUMMARIES:
-        # The client would get all its data back and do the work itself.
+        # The client would get all its data back and summarize it itself, which makes the job pointless.
         raise refusals.too_early(cause, name)
     with np.errstate(all="ignore"):
         function = np.linalg.solve if name == "solve" else ON_CLIENT[name]
@@ -453,7 +453,7 @@ def on_client(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -
 
 
 def _sample(x: Any) -> Any:
-    """Any array of the same shape and type, on which numpy shows the shape and type of a result. It is not singular."""
+    """Replace a secret by a non-singular dummy array, from which numpy derives the result's shape and type."""
     if not isinstance(x, Secret):
         return x
     return np.broadcast_to(np.eye(*x.shape[-2:], dtype=x.dtype) if x.ndim > 1 else np.ones((), x.dtype), x.shape)

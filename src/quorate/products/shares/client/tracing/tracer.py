@@ -1,4 +1,5 @@
-"""Runs a function on stand-ins for its secret arguments, and makes the plan and the client's steps from what it did."""
+"""Runs a function on placeholders for its secret arguments, and builds the plan and the client's steps from that
+run."""
 
 from __future__ import annotations
 
@@ -40,7 +41,7 @@ from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
 USUAL_PLACES = 4
 EXTRA_BITS = (16, 12, 8, 4, 0)
-"""If the exact plan has no room, numbers are rounded. They keep as many bits beyond their places as fit."""
+"""If the exact plan overflows, numbers are rounded. These counts of extra bits are tried until the plan fits."""
 
 
 @dataclass(frozen=True)
@@ -52,15 +53,15 @@ class PublicValue:
 
 @dataclass(frozen=True, eq=False)
 class Traced:
-    """`arrays` are the secret inputs of the plan. `finish` is for `finishing.finished`, and stays on this machine."""
+    """A traced call. `arrays` are the plan's secret inputs. `finish` holds the client's steps, and stays local."""
 
     plan: Plan
     arrays: tuple[Any, ...] = field(repr=False)
     finish: bytes = field(repr=False)
     is_exact: bool = True
-    """False if numbers are rounded for lack of room."""
+    """False if numbers are rounded to avoid an overflow."""
     warnings: tuple[str, ...] = ()
-    """The lines of the function at which pandas would answer differently."""
+    """Warnings about lines of the function at which pandas would give a different result."""
 
 
 class SecretTable(LikeAnArray, Mapping[str, Any]):
@@ -104,12 +105,12 @@ class SecretTable(LikeAnArray, Mapping[str, Any]):
         return str(self[self.columns[0]])
 
     def matrix(self) -> Any:
-        """All columns, side by side."""
+        """Return all columns side by side, as one matrix."""
         return apply("stack", [self[name] for name in self.columns], 1)
 
 
 def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str, Any], places: int | None) -> Traced:
-    """Raises a UserError that names the line of the function, or the cell of the data."""
+    """Trace a call of `function`. Raises a UserError that names the line of the function or the cell of the data."""
     signature, title = inspect.signature(function), getattr(function, "__name__", "program")
     try:
         call = signature.bind(*given, **named)
@@ -122,7 +123,7 @@ def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str
     try:
         traced = aligned(tables_in(call.arguments), lambda: _with_room(function, call, least))
     except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError) as fault:
-        # numpy wraps some errors, and `hasattr` needs an AttributeError.
+        # The real error may be the cause: numpy wraps some errors, and `hasattr` needs an AttributeError.
         refusal = fault.__cause__ if isinstance(fault, AttributeError | ValueError) else fault
         if not isinstance(refusal, BadPlan | NotOnShares | SecretInPython):
             raise
@@ -147,7 +148,7 @@ def tables_in(arguments: Any) -> list[DataTable]:
 
 
 def require_weights_kept(column: Column, values: Any) -> None:
-    """A few secret numbers are weights or bounds, so each one matters. `column` is made of `values`."""
+    """Raise BadTable if converting a short array to `column` rounded a value to 0. It may be a weight or a bound."""
     if column.integers.size > UNMARKED_MAX:
         return
     given = np.asarray(values, float)
@@ -159,7 +160,7 @@ def require_weights_kept(column: Column, values: Any) -> None:
 
 
 def _line_of(fault: BaseException) -> str:
-    """The innermost line that the user wrote."""
+    """Return the innermost line of the user's own code in the traceback, or "" if there is none."""
     lines = [
         f"{Path(frame.f_code.co_filename).name}, line {line}"
         for frame, line in traceback.walk_tb(fault.__traceback__)
@@ -174,7 +175,7 @@ class _TruthValues:
 
 
 def _read(argument: Any, name: str, places: int | None) -> Any:
-    """Checks the data, once. Arrays are secret also inside a list or a dict."""
+    """Validate an argument, and convert its arrays to secret columns or tables, also inside lists and dicts."""
 
     def read(value: Any) -> Any:
         if isinstance(value, np.generic) or not hasattr(value, "__array__"):
@@ -192,7 +193,7 @@ def _read(argument: Any, name: str, places: int | None) -> Any:
 
 
 def _is_long(column: Column, places: int) -> bool:
-    """Whether the program's places hold for it. A number such as 2e-13 has many places only because it is small."""
+    """Return whether to round the column to `places`. A value like 2e-13 is only small, and must not be erased."""
     if column.rounded or column.places <= FOUND_PLACES_MAX:
         return bool(column.rounded)
     sizes = np.abs(column.values)
@@ -200,7 +201,7 @@ def _is_long(column: Column, places: int) -> bool:
 
 
 def _places_of(frame: Any, places: int | None) -> dict[str, int]:
-    """The program's places hold for the columns of floats that are no short decimals."""
+    """Assign `places` to each column of floats whose values are not short decimals."""
     if places is None:
         return {}
     columns = frame.items() if hasattr(frame, "items") else ((name, frame[name]) for name in frame.dtype.names)
@@ -250,7 +251,7 @@ def _once(function: Callable[..., Any], call: inspect.BoundArguments, fraction_b
 
 
 def _ending(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:
-    """The gates that the client gets, and what it does with them."""
+    """Return the gates that are revealed to the client, and the serialized steps that the client then computes."""
     needed = dict.fromkeys(x.value for x in secrets_in(result))
     if not needed:
         fix = "return a value, and pass the data as qs.table(...), qs.secret(...) or a numpy array: a list is public"

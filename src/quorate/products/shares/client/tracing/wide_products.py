@@ -1,7 +1,7 @@
-"""Exact sums of products, for columns whose squares have no room in a share.
+"""Exact sums of products, for columns whose squares would overflow a share.
 
-This machine cuts each number into an upper and a lower half before it is shared. The operators add up the products of
-the halves, and this machine puts those sums together in fractions.
+The client splits each number into an upper and a lower half before sharing it. The operators sum the products of the
+halves, and the client combines those sums in fractions.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ HALF_BITS = 32
 
 
 def sums_of_products(secrets: Sequence[Secret]) -> Any:
-    """`x.T @ x`, where `x` has a column of ones and then these. None if one of them is computed, and so no input."""
+    """Return `x.T @ x`, where `x` is a column of ones and then `secrets`. Return None unless all are inputs."""
     inputs = {secret.value: column for column, secret in secrets[0].tracing.columns.items()}
     if not all(secret.value in inputs for secret in secrets):
         return None
