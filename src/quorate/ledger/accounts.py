@@ -166,8 +166,8 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
     try:
         offer = decode(signed.body, Offer)
         check_seal_public(offer.seal_key)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"offer: {fault.field}") from None
+    except PeerError as error:
+        raise Refusal(Status.MALFORMED, f"offer: {error.field}") from None
     refuse_if(bool(offer.answers), Status.MALFORMED, "offer: answers")
     refuse_if(offer.network != state.network, Status.OTHER_NETWORK)
     refuse_if(not call.signer == signed.signer == offer.provider, Status.NOT_AUTHORISED)

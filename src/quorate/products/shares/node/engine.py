@@ -144,27 +144,27 @@ class WithSessions:
             self._begun.add(task.id)
             try:
                 async with asyncio.timeout(task.limits.run_ms / 1000), self._workers.worker(task) as ask:
-                    return await (_attempts if task.sent_bytes else _without_rounds)(task, session, ask)
+                    return await (_run_attempts if task.sent_bytes else _without_rounds)(task, session, ask)
             except TimeoutError:
                 session.step(Worked("stalled", session.awaited[0]) if session.awaited else Worked("worker"))
-            except WorldError as fault:
-                log.error("party of %s failed: %s", task.id.hex()[:8], fault)
+            except WorldError as error:
+                log.error("party of %s failed: %s", task.id.hex()[:8], error)
                 session.step(Worked("worker"))
             return PartyEnded()
 
 
-async def _attempts(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
+async def _run_attempts(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
     """Run the plan with the peers. An interrupted attempt is retried, but a failed check ends the session."""
     ended, now_s = PartyEnded(), asyncio.get_running_loop().time
     while await session.until(lambda: session.state.stage == "working"):
         began_s = now_s()
-        said = await ask(RunParty(task.module, task.trio.place, task.stdin, session.begin_attempt()))
+        reply = await ask(RunParty(task.module, task.trio.place, task.stdin, session.begin_attempt()))
         was_dropped = False
-        while isinstance(said, PartyRound):
-            session.unchecked = said.unchecked or session.unchecked
-            answers = await session.exchange(said.messages)
-            said, was_dropped = await ask(PartyRound(answers)), not answers
-        ended = said
+        while isinstance(reply, PartyRound):
+            session.unchecked = reply.unchecked or session.unchecked
+            answers = await session.exchange(reply.messages)
+            reply, was_dropped = await ask(PartyRound(answers)), not answers
+        ended = reply
         log.info("attempt of %s took %d ms", task.id.hex()[:8], 1000 * (now_s() - began_s))
         if not was_dropped:
             session.step(Worked("" if ended.opened else "check"))
@@ -243,7 +243,7 @@ class OfferedMemory:
 
     async def run_guest(self, engine: Engine, task: Task) -> Execution:
         size = task.limits.memory_bytes
-        if not self._fits(size) and not await self._waited(task):
+        if not self._fits(size) and not await self._await_memory(task):
             return Execution(status=RunStatus.CANCELLED)
         self._guests.append(size)
         try:
@@ -252,7 +252,7 @@ class OfferedMemory:
             self._guests.remove(size)
             self._wake()
 
-    async def _waited(self, task: Task) -> bool:
+    async def _await_memory(self, task: Task) -> bool:
         turn = self._waiting[task.id] = asyncio.Event()
         try:
             while task.id in self._waiting and not self._fits(task.limits.memory_bytes):

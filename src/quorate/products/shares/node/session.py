@@ -54,7 +54,7 @@ class PartySession:
         self._lines: dict[int, SealedLine] = {}
         self._inboxes = {peer: _Inbox() for peer in trio.peers}
         self._heard: set[int] = set()
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
 
     def _node(self, place: int) -> NodeId:
         return self.trio.members[place - 1]
@@ -69,7 +69,7 @@ class PartySession:
         for peer in greeted:
             frames = self._lines[peer].sealed if self._attempt == self.state.attempt else 0
             self._send(peer, self.trio.greet(peer, session.greeting_of(self.state, frames)))
-        self._news.set()
+        self._changed.set()
 
     def tick(self) -> None:
         reached = self._transport.peers()
@@ -80,8 +80,8 @@ class PartySession:
     async def until(self, holds: Callable[[], object]) -> bool:
         """Wait until `holds()` is true. Return False if the session has ended."""
         while self.state.stage != "ended" and not holds():
-            self._news.clear()
-            await self._news.wait()
+            self._changed.clear()
+            await self._changed.wait()
         return self.state.stage != "ended"
 
     # Frames
@@ -120,7 +120,7 @@ class PartySession:
             inbox.count += 1
             inbox.waiting.append(frame)
             self._heard.add(peer)
-            self._news.set()
+            self._changed.set()
 
     # Rounds
 
@@ -133,12 +133,12 @@ class PartySession:
         return self.trio.masks(self.nonces)
 
     @property
-    def _is_on(self) -> bool:
+    def _is_active(self) -> bool:
         return self.state.stage == "working" and self.state.attempt == self._attempt
 
     async def exchange(self, messages: Mapping[int, bytes]) -> dict[int, bytes]:
         """Exchange one round's messages with the peers, a piece at a time. Return {} if the attempt has ended."""
-        if not self._is_on:
+        if not self._is_active:
             return {}
         self._rounds += 1
         for peer, line in self._lines.items():
@@ -151,10 +151,10 @@ class PartySession:
             for peer in peers:
                 self._send(peer, self._lines[peer].seal(messages[peer], start))
             self.awaited = list(peers)
-            await self.until(lambda: not self._is_on or self._take(pieces, whole))
-            if self._is_on and self.awaited:
+            await self.until(lambda: not self._is_active or self._take(pieces, whole))
+            if self._is_active and self.awaited:
                 self.step(Worked("left", self.awaited[0]))
-            if not self._is_on:
+            if not self._is_active:
                 return {}
             start += PIECE_BYTES
         return whole

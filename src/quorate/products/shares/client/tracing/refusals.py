@@ -51,9 +51,9 @@ def require_options(name: str, function: Callable[..., Any], given: Sequence[Any
     signature = _signature(function)
     try:
         signature.bind(*given, **named)
-    except TypeError as fault:
+    except TypeError as error:
         fix = f"call {name}({', '.join(signature.parameters)})"
-        raise NotOnShares(f"{name} does not accept these arguments on secret values: {fault}", fix=fix) from None
+        raise NotOnShares(f"{name} does not accept these arguments on secret values: {error}", fix=fix) from None
 
 
 def needs_value(what: str, instead: str = "return the value to see it") -> SecretInPython:

@@ -333,11 +333,11 @@ def apply(name: str, /, *given: Any, **named: Any) -> Any:
         arguments = tuple(map(_stacked, arguments))
     tracing.depth += 1
     try:
-        found = _dispatched(name, arguments, keywords)
-    except (ValueError, IndexError, TypeError, OverflowError) as fault:  # numpy rejected a shape, axis or index
-        raise BadPlan(f"{name}: {fault}") from None
-    except BadPlan as fault:
-        fault.field = name  # the outermost call, which the user wrote, sets this last
+        found = _dispatch(name, arguments, keywords)
+    except (ValueError, IndexError, TypeError, OverflowError) as error:  # numpy rejected a shape, axis or index
+        raise BadPlan(f"{name}: {error}") from None
+    except BadPlan as error:
+        error.field = name  # the outermost call, which the user wrote, sets this last
         raise
     finally:
         tracing.depth -= 1
@@ -360,10 +360,10 @@ def _stacked(value: Any) -> Any:
     return apply("stack", [_stacked(item) for item in value]) if is_list else value
 
 
-def _dispatched(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
+def _dispatch(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
     if known := ON_SHARES.get(name) or COMPOSED.get(name):
         refusals.require_options(name, known, arguments, keywords)
-    arguments = _prepared(name, arguments, keywords)
+    arguments = _prepare(name, arguments, keywords)
     secrets = secrets_in((arguments, keywords))
     if name in ON_CLIENT and any(isinstance(x.value, ClientStep) for x in secrets):
         return on_client(name, arguments, keywords)
@@ -381,9 +381,9 @@ def _dispatched(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any])
     return on_client(name, arguments, keywords)
 
 
-def _prepared(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> tuple[Any, ...]:
+def _prepare(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> tuple[Any, ...]:
     if name in ("equal", "not_equal", "less", "less_equal", "greater", "greater_equal"):
-        return _coded(*arguments), _coded(*reversed(arguments))
+        return _to_codes(*arguments), _to_codes(*reversed(arguments))
     if name == "concatenate":
         return [_stacked(x) for x in arguments[0]], *arguments[1:]
     if name == "astype":
@@ -396,7 +396,7 @@ def _prepared(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -
     return arguments
 
 
-def _coded(labels: Any, other: Any) -> Any:
+def _to_codes(labels: Any, other: Any) -> Any:
     """If `other` is a column of categories, translate the `labels` that it is compared with into its codes."""
     listed = other.categories if isinstance(other, Secret) else ()
     if isinstance(labels, Secret) and listed and labels.categories not in ((), listed):

@@ -114,21 +114,21 @@ def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str
     signature, title = inspect.signature(function), getattr(function, "__name__", "program")
     try:
         call = signature.bind(*given, **named)
-    except TypeError as fault:
-        raise WrongArguments(str(fault), field=title, fix=f"call {title}({', '.join(signature.parameters)})") from None
+    except TypeError as error:
+        raise WrongArguments(str(error), field=title, fix=f"call {title}({', '.join(signature.parameters)})") from None
     call.apply_defaults()
     for name, value in call.arguments.items():
         call.arguments[name] = _read(value, name, places)
     least = USUAL_PLACES if places is None else places
     try:
-        traced = aligned(tables_in(call.arguments), lambda: _with_room(function, call, least))
-    except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError) as fault:
+        traced = aligned(tables_in(call.arguments), lambda: _trace_until_fit(function, call, least))
+    except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError) as error:
         # The real error may be the cause: numpy wraps some errors, and `hasattr` needs an AttributeError.
-        refusal = fault.__cause__ if isinstance(fault, AttributeError | ValueError) else fault
+        refusal = error.__cause__ if isinstance(error, AttributeError | ValueError) else error
         if not isinstance(refusal, BadPlan | NotOnShares | SecretInPython):
             raise
         refusal.message = f"{refusal.field}: {refusal.message}" if refusal.field else refusal.message
-        refusal.field = _line_of(fault) or title
+        refusal.field = _line_of(error) or title
         raise refusal.with_traceback(None) from None
     for line in traced.warnings:
         _warn_once(line)
@@ -153,17 +153,17 @@ def require_weights_kept(column: Column, values: Any) -> None:
         return
     given = np.asarray(values, float)
     for lost in given[(column.integers == 0) & (given != 0)][:1]:
-        said = f"the value {lost:g} would round to 0"
+        reason = f"the value {lost:g} would round to 0"
         raise BadTable(
-            said, field=column.name, fix="specify up to 18 decimal places for it, use another unit, or write 0"
+            reason, field=column.name, fix="specify up to 18 decimal places for it, use another unit, or write 0"
         )
 
 
-def _line_of(fault: BaseException) -> str:
+def _line_of(error: BaseException) -> str:
     """Return the innermost line of the user's own code in the traceback, or "" if there is none."""
     lines = [
         f"{Path(frame.f_code.co_filename).name}, line {line}"
-        for frame, line in traceback.walk_tb(fault.__traceback__)
+        for frame, line in traceback.walk_tb(error.__traceback__)
         if str(frame.f_globals.get("__name__")).partition(".")[0] not in LIBRARIES
     ]
     return lines[-1] if lines else ""
@@ -220,37 +220,37 @@ def _stand_in(value: Any) -> Any:
     return shared(value)
 
 
-def _with_room(function: Callable[..., Any], call: inspect.BoundArguments, places: int) -> Traced:
+def _trace_until_fit(function: Callable[..., Any], call: inspect.BoundArguments, places: int) -> Traced:
     *finer, coarsest = None, *(bits_for(places) + extra for extra in EXTRA_BITS)
     for fraction_bits in finer:
         try:
-            return _once(function, call, fraction_bits)
+            return _trace_once(function, call, fraction_bits)
         except CouldOverflow:
             continue
-    return _once(function, call, coarsest)
+    return _trace_once(function, call, coarsest)
 
 
-def _once(function: Callable[..., Any], call: inspect.BoundArguments, fraction_bits: int | None) -> Traced:
+def _trace_once(function: Callable[..., Any], call: inspect.BoundArguments, fraction_bits: int | None) -> Traced:
     tracing = Tracing(Recording(fraction_bits))
     before = TRACING.set(tracing)
     try:
         result = mapped(function(*mapped(call.args, _stand_in), **mapped(call.kwargs, _stand_in)), shared)
     finally:
         TRACING.reset(before)
-    outputs, finish = _ending(tracing, result)
+    outputs, finish = _build_finish(tracing, result)
     plan, arrays = tracing.recording.plan(outputs)
     try:
         encode(plan)
-    except MalformedBytes as fault:
+    except MalformedBytes as error:
         raise BadPlan(
             "the public arrays are too large for a computation on secret shares",
-            limit=fault.limit,
+            limit=error.limit,
             fix="pass the largest as a secret",
         ) from None
     return Traced(plan, arrays, finish, fraction_bits is None, tuple(tracing.warnings))
 
 
-def _ending(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:
+def _build_finish(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:
     """Return the gates that are revealed to the client, and the serialized steps that the client then computes."""
     needed = dict.fromkeys(x.value for x in secrets_in(result))
     if not needed:
@@ -276,6 +276,6 @@ def _ending(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:
     values += [(step.kind, step.name, named(step.arguments), step.keywords) for step in steps]
     try:
         return list(outputs), packed(values, named(result))
-    except NoPlainValue as fault:
+    except NoPlainValue as error:
         fix = "return numbers, arrays and strings, in lists or dicts"
-        raise BadPlan(f"a part of the result {fault.args[0]}", fix=fix) from None
+        raise BadPlan(f"a part of the result {error.args[0]}", fix=fix) from None
