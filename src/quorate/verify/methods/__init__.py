@@ -2,7 +2,7 @@
 
 To add a method, write `NAME.py` here with a subclass of `Method` as its `METHOD`, and add NAME to `ProofMethod` in
 `model/demands.py`. That list is the registry. Decoders, the command line and the published schema read it too, so they
-know the new method at once and refuse all others.
+accept the new method at once and reject unlisted ones.
 """
 
 from __future__ import annotations
@@ -48,12 +48,11 @@ def method_named(name: str) -> type[Method]:
 def choose_proof(
     name: ProofMethod | None, replicas: int | None = None, threshold: int = 0, one_in: int | None = None
 ) -> Proof:
-    """Return the parameters of how a job's result is verified, from a user's options and the defaults.
+    """Return the parameters for verifying a job's result, from a user's options and the defaults.
 
-    `name` is the proof method; None selects `quorum` for several providers, and `rerun` for one.
-
-    `replicas` is the number of providers, `threshold` how many must agree (0 for the network's default), and one job in
-    `one_in` is checked. Raises a UserError for a number that is out of range, or that the method would ignore.
+    `name` is the proof method; None selects `quorum` for several providers, and `rerun` for one. `replicas` is the
+    number of providers, `threshold` how many must agree (0 for the network's default), and one job in `one_in` is
+    checked. Raises a UserError for a number that is out of range, or that the method would ignore.
     """
     name = name or (DEFAULT_FOR_SEVERAL if (replicas or 1) > 1 else DEFAULT_FOR_ONE)
     require_options(name, {"threshold": bool(threshold), "one_in": one_in is not None})
@@ -73,10 +72,7 @@ def choose_proof(
 
 
 def require_options(name: ProofMethod, given: Mapping[ProofOption, bool]) -> None:
-    """Raise a UserError unless the proof method `name` exists and accepts the options that the user has set.
-
-    `given` says for each option whether it was set.
-    """
+    """Raise a UserError unless the proof method `name` exists and accepts each option that is true in `given`."""
     if name not in METHODS:
         limit = ", ".join(METHODS)
         raise InvalidField(
@@ -90,7 +86,7 @@ def require_options(name: ProofMethod, given: Mapping[ProofOption, bool]) -> Non
 
 
 def _require_between(option: ProofOption, number: int, most: int) -> None:
-    """Raise InvalidField unless `number`, the value of a proof method's `option`, is from 1 to `most`."""
+    """Raise InvalidField unless `number`, the value of a proof method's `option`, is from 1 to `maximum`."""
     if not 1 <= number <= most:
         raise InvalidField(
             f"the value {number} for {option} is out of range",

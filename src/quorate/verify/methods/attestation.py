@@ -1,6 +1,6 @@
-"""Proof `attestation`: one provider runs the job in an enclave, whose final evidence vouches for the claim.
+"""Proof `attestation`: one provider runs the job in an enclave, which signs evidence for the provider's claim.
 
-The tier verifies that evidence, so this method needs a tier with an enclave.
+The job's privacy tier verifies that evidence, so this method needs a tier with an enclave.
 """
 
 from __future__ import annotations

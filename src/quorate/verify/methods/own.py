@@ -1,4 +1,4 @@
-"""Proof `own`: the requester's own node runs the job. Nobody is asked or paid, and nothing is proved to others."""
+"""Proof `own`: the requester's own node runs the job. No provider is hired, and nothing is proved to others."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Proof `rerun`: one provider runs the job, and another operator runs one job in N again (protocol R13).
 
-The first member's commitment and a secret seed of the requester's node decide which job. So the member cannot know it
-before it has committed. If the two claims differ, rounds of two members follow.
+The first provider's commitment and a secret seed of the requester's node select the jobs to repeat, so that provider
+cannot predict the choice before it commits. If the two claims differ, rounds of two providers follow.
 """
 
 from __future__ import annotations

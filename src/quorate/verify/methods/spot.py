@@ -1,7 +1,7 @@
-"""Proof `spot`: one provider runs the job, and the requester's side knows the answer to one job in N.
+"""Proof `spot`: one provider runs the job, and the requester checks one job in N against a known answer.
 
-The checked jobs are real ones, drawn in secret (`client/submission/spot_checks.py`). So a provider cannot tell them
-from the others.
+The checked jobs are real jobs that are chosen in secret (`client/submission/spot_checks.py`), so a provider cannot
+distinguish them from the others.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from math import ceil, log
 from quorate.verify.method import Method
 
 LIE_IN, CERTAINTY = 10, 0.95
-"""The liar of the quote's example gives one wrong answer in ten."""
+"""The example in the price quote: a provider that falsifies one answer in ten is caught with 95% certainty."""
 
 
 class Spot(Method):

@@ -1,7 +1,7 @@
 """Proof `stark`: one provider runs a function of a bytecode program, and proves the run (docs/adr/proofs.md).
 
-Such a job is public: the statement of its proof has the arguments and the results. `verify/proved_claims.py` says which
-statement proves which claim.
+Such a job is public, because the statement of its proof contains the arguments and the results.
+`verify/proved_claims.py` defines which statement proves which claim.
 """
 
 from __future__ import annotations

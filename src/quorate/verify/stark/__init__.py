@@ -1,1 +1,1 @@
-"""STARK proofs of runs of the bytecode. `system.py` proves and verifies; the Rust of it is in `proofs/`."""
+"""STARK proofs of bytecode runs. `system.py` proves and verifies them, using the Rust code in `proofs/`."""

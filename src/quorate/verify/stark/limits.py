@@ -14,7 +14,7 @@ _POLL_S: Final = 0.05
 
 
 class ProverLimits(NamedTuple):
-    """The time and memory that proving may take. Another thread can interrupt it by setting `stop`.
+    """The time and memory that proving may take. Another thread can interrupt the prover by setting `stop`.
 
     If `native` is false, the shipped WebAssembly prover is used even where `make prover` has built a faster one.
     """
@@ -26,12 +26,11 @@ class ProverLimits(NamedTuple):
 
 
 def run_with_watchdog(work: Callable[[], bytes], end: Callable[[], None], limits: ProverLimits) -> bytes:
-    """Run `work` in another thread and return its result, while this thread watches for Ctrl-C and the limits.
+    """Run `work` in another thread and return its result. Raises RunTimeout or Interrupted if `limits` end it early.
 
-    Calling `end` must make `work` return. Raises RunTimeout or Interrupted. `end` is called when a time limit or an
-    interruption stops the proving early.
+    In those cases and on Ctrl-C, this thread calls `end`, which must make `work` return.
     """
-    from concurrent.futures import ThreadPoolExecutor, wait  # it loads `logging`, which a check does not need
+    from concurrent.futures import ThreadPoolExecutor, wait  # slow to import, and only proving needs it
 
     began = time.monotonic()
     with ThreadPoolExecutor(max_workers=1, thread_name_prefix="prover") as pool:

@@ -1,5 +1,7 @@
-"""The native prover of `make prover`. It is built from the sources of the shipped file, and makes the same proofs
-faster. It never verifies."""
+"""Runs the native prover that `make prover` builds from the same sources as the shipped WebAssembly prover.
+
+It produces the same proofs faster, and is never used for verification.
+"""
 
 from __future__ import annotations
 
@@ -32,17 +34,16 @@ def run_native_prover(request: bytes, limits: ProverLimits, program: Path = PROG
 
     Secrets go through a pipe, where no other user can see them. Raises WireRefusal, RunTimeout or Interrupted.
     """
-    import resource  # not at the top: a client looks for this program also on a system without the module
+    import resource  # imported late, because clients also import this file on systems without `resource`
 
     pipe = subprocess.PIPE
     error_output = list[bytes]()
     with subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=pipe) as process:
-        with contextlib.suppress(ProcessLookupError, PermissionError, ValueError):  # it has ended, or has less already
-            resource.prlimit(process.pid, resource.RLIMIT_CORE, (0, 0))  # a dump would hold the secrets
+        with contextlib.suppress(ProcessLookupError, PermissionError, ValueError):  # exited, or has a lower limit
+            resource.prlimit(process.pid, resource.RLIMIT_CORE, (0, 0))  # a core dump would contain the secrets
             resource.prlimit(process.pid, resource.RLIMIT_DATA, (limits.memory_bytes, limits.memory_bytes))
 
         def work() -> bytes:
-            """Send the request to the prover process, keep its standard error, and return its standard output."""
             response, complaint = process.communicate(request)
             error_output.append(complaint)
             return response

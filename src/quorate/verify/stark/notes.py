@@ -1,4 +1,8 @@
-"""Hashes and proofs of notes, by the proof system of the network (docs/spec/notes.md)."""
+"""Computes hashes and proofs of notes with the network's proof system (docs/spec/notes.md).
+
+A note is an anonymous token: its hash is a leaf in a Merkle tree on the ledger, and its owner can spend it without
+revealing which leaf it is.
+"""
 
 from __future__ import annotations
 
@@ -17,19 +21,19 @@ if TYPE_CHECKING:
     from quorate.verify.stark.system import ProofSystem
 
 CHECK_FUEL: Final = 1_000_000_000
-"""It is part of the protocol, and bounds how long a spend can hold up the ledger."""
+"""The fuel for verifying a spend. It is part of the protocol, and limits how long a spend can delay the ledger."""
 _PRIME: Final = 2**31 - 2**24 + 1
 
 
 class GrownTree(NamedTuple):
-    """A note tree after an append. `peaks` is all that the next append needs to know about the earlier leaves."""
+    """A Merkle tree of notes after an append. `peaks` has the roots of its complete subtrees, for the next append."""
 
     root: Digest
     peaks: bytes
 
 
 class NotePlace(NamedTuple):
-    """The `secret` of a note, and where its leaf is among all `leaves` of its tree."""
+    """The `secret` of a note, and the `position` of its leaf among all `leaves` of its tree."""
 
     secret: bytes
     position: int
@@ -40,7 +44,7 @@ class NotePlace(NamedTuple):
         return "NotePlace()"
 
     def fields(self) -> list[wire.WireField]:
-        """Return the secret, the position and the tree's leaves of a note (an anonymous token), for the prover."""
+        """Return the secret, the position and the leaves as fields of a request to the prover."""
         return [self.secret, self.position, b"".join(self.leaves)]
 
 
@@ -50,41 +54,35 @@ def system_of(genesis: Genesis) -> ProofSystem:
 
 
 def is_note_digest(data: bytes) -> bool:
-    """Return whether `data` is a valid hash of a note (an anonymous token): all 4-byte parts are below the prime."""
+    """Return whether `data` is a valid hash of a note: all 4-byte parts are below the prime."""
     return all(int.from_bytes(data[at : at + 4], "little") < _PRIME for at in range(0, len(data), 4))
 
 
 def note_table(system: ProofSystem) -> tuple[str, int]:
-    """Return the constraints of the proof that spends a note (an anonymous token), and its soundness in bits."""
+    """Return the constraints of the proof that spends a note, and its soundness in bits."""
     text, bits = system.ask("note", "table")
     return text.decode(), wire.decode_cells(bits)[0]
 
 
 def compute_leaf(system: ProofSystem, secret: bytes) -> Digest:
-    """Return the hash of a note's secret, which represents this anonymous token in the ledger's Merkle tree."""
+    """Return the hash of a note's secret, which represents the note in the ledger's Merkle tree."""
     return Digest(system.ask("note", "leaf", secret)[0])
 
 
 def append_leaf(system: ProofSystem, size: int, peaks: bytes, leaf: bytes) -> GrownTree:
-    """Append `leaf` to a Merkle tree of notes (anonymous tokens), and return its new root and peaks.
-
-    `size` is the number of leaves so far, and `peaks` has the roots of the complete subtrees that they form.
-    """
+    """Append `leaf` to a Merkle tree that has `size` leaves and these `peaks`, and return its new root and peaks."""
     root, peaks = system.ask("note", "append", size, peaks, leaf)
     return GrownTree(Digest(root), peaks)
 
 
 def root_and_nullifier(system: ProofSystem, place: NotePlace) -> tuple[Digest, Digest]:
-    """Return the Merkle root and the nullifier that are published when a note (an anonymous token) is spent.
-
-    The nullifier is a hash that prevents a second spend. `place` has the note's secret and its position in the tree.
-    """
+    """Return the Merkle root and the nullifier that a spend publishes. The nullifier prevents a second spend."""
     root, nullifier = system.ask("note", "statement", *place.fields())
     return Digest(root), Digest(nullifier)
 
 
 def spend_context(network: Digest, kind: NoteKind, receiver: NodeId) -> Digest:
-    """Return the digest that binds the spend of a note (an anonymous token) to its network, its kind and its receiver.
+    """Return the digest that binds the spend of a note to its network, its kind and its receiver.
 
     The proof covers this digest, so nobody who relays the spend can redirect it.
     """
@@ -92,20 +90,20 @@ def spend_context(network: Digest, kind: NoteKind, receiver: NodeId) -> Digest:
 
 
 def prove_spend(system: ProofSystem, place: NotePlace, context: Digest, seed: bytes) -> bytes:
-    """Return the zero-knowledge proof that spends a note (an anonymous token) without revealing which one.
+    """Return the zero-knowledge proof that spends a note without revealing which one.
 
-    `place` has the note's secret and its position in the tree. `context` is the digest from `spend_context`, which
-    fixes the receiver. The proof hides the note only if the random `seed` is fresh and secret.
+    `context` is the digest from `spend_context`. The proof hides the note only if the random `seed` is fresh and
+    secret.
     """
     return system.request_proof("note", "prove", *place.fields(), context, seed)
 
 
 @lru_cache(maxsize=8)
 def is_valid_spend(system: ProofSystem, spend: SpendNote) -> bool:
-    """Return whether a transaction that spends a note (an anonymous token) has a valid zero-knowledge proof.
+    """Return whether a transaction that spends a note has a valid zero-knowledge proof.
 
-    The result is the same on every machine; one without enough memory raises UnsupportedMachine. It is cached, because
-    a validator applies a block more than once.
+    The result is the same on every machine, except that too little memory raises UnsupportedMachine. The result is
+    cached, because a validator applies a block more than once.
     """
     context = spend_context(spend.network, spend.kind, spend.receiver)
     try:

@@ -16,7 +16,7 @@ WITHOUT_PROOF: Final = frozenset(
     {Op.HASH, Op.VERIFY_SIG, Op.VERIFY_VRF, Op.BALANCE, Op.SENDER, Op.SELF, Op.EPOCH, Op.TRANSFER, Op.LOG, Op.EMIT}
 )
 Lines = Mapping[int, tuple[str, int]]
-"""File and line for the address of an instruction, as the compiler gives them."""
+"""The compiler's map from the address of an instruction to its source file and line."""
 
 
 def find_export(binary: Binary, function: str) -> Export:
@@ -41,7 +41,7 @@ def find_unprovable_instruction(contract: VerifiedContract, function: str) -> In
     """
     binary = contract.binary
     reached = [find_export(binary, function).function]
-    for index in reached:  # the list grows while it is read
+    for index in reached:  # the loop appends the functions that it finds
         pc = binary.functions[index].start
         while pc < binary.end_of(index):
             instruction = contract.code[pc]

@@ -95,7 +95,7 @@ def format_argument(argument: StarkArgument) -> str:
 def format_statement(statement: StarkStatement) -> str:
     """Format a statement, as in `at_least(income: hidden, years=9) = 1` or `half(n=3) traps with ABORTED, code 7`."""
     call = f"{_format_value(statement.function)}({', '.join(map(format_argument, statement.arguments))})"
-    if statement.trap == Trap.OUT_OF_CYCLES:  # the prover sets the limit, and with a low one every function ends so
+    if statement.trap == Trap.OUT_OF_CYCLES:  # show the limit: the prover chooses it, and a low one stops any run
         return f"{call} traps with OUT_OF_CYCLES, given at most {statement.cycles_max:,} cycles"
     if statement.trap:
         name = Trap(statement.trap).name if statement.trap <= max(Trap) else f"number {statement.trap}"
@@ -153,7 +153,7 @@ def require_canonical(statement: StarkStatement) -> None:
     still pass as proved.
     """
     try:
-        decode(encode(statement), StarkStatement)  # a value built in this process was never validated
+        decode(encode(statement), StarkStatement)  # validates it, in case it was built and not decoded
     except (MalformedBytes, InvalidField) as fault:
         raise BadProof(fault.message, field=fault.field, limit=fault.limit) from None
     for argument in statement.arguments:

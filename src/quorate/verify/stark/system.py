@@ -1,4 +1,8 @@
-"""A proof system is one WebAssembly file with tracer, prover and verifier. Its digest is its name. Start here."""
+"""The entry point for creating and verifying STARK proofs of bytecode runs.
+
+A proof system is one WebAssembly file, identified by its digest, that contains a tracer (which runs the bytecode and
+records each step), a prover and a verifier.
+"""
 
 from __future__ import annotations
 
@@ -35,13 +39,13 @@ if TYPE_CHECKING:
 
 FILE: Final = Path(__file__).with_name("stark.wasm")
 EARLIER: Final = FILE.with_name("earlier")
-"""Has each released file that `FILE` has replaced, as `<digest>.wasm`."""
+"""The directory with the proof systems of earlier releases, as `<digest>.wasm`."""
 FILE_BYTES_MAX: Final = 2_000_000
 HIDDEN_ROWS_MAX: Final = 65_536
 SALT_BYTES: Final = 32
 VERIFY_FUEL: Final = 40_000_000_000
 VERIFY_MEMORY_BYTES: Final = 1024 * MIB
-"""Fuel and memory are part of the protocol: a ledger must refuse the same proofs on every machine."""
+"""The verifier's limits are part of the protocol, because a ledger must reject the same proofs on every machine."""
 _RUN_FUEL: Final = 200_000_000_000
 _RUN_MEMORY_BYTES: Final = 2048 * MIB
 _WIDEST_LIMITS: Final = ProverLimits()
@@ -63,11 +67,11 @@ class Hidden(NamedTuple):
 
 
 class ProofTerms(NamedTuple):
-    """What a proof is bound to, and what it hides.
+    """The values that a proof is bound to, and the arguments that it hides.
 
-    `purpose` is the digest of a job, a clause or a challenge. `nonce` has 32 bytes. `rows` is the table size (the
-    class); by default it is the smallest that fits. It is public, so choose one if the length of a run depends on a
-    secret.
+    `purpose` is the digest of a job, a clause or a challenge. `nonce` has 32 bytes. `rows` is the size of the trace
+    table (its `TableClass`), by default the smallest that fits. The size is public, so set it explicitly if the length
+    of a run depends on a secret.
     """
 
     purpose: Digest
@@ -77,9 +81,9 @@ class ProofTerms(NamedTuple):
 
 
 class TracedRun(NamedTuple):
-    """How a run ended. `pc` and `cycles` are None if an argument is hidden.
+    """The outcome of a traced run. `pc` and `cycles` are None if an argument is hidden.
 
-    `rows` is the smallest table size that fits, or None if the run is too long for all of them.
+    `rows` is the smallest table size that fits, or None if the run is too long for every size.
     """
 
     trap: Trap
@@ -106,7 +110,6 @@ class ProofSystem:
     """
 
     def __init__(self, file: bytes) -> None:
-        """Keep `file`, the WebAssembly module with the prover and the verifier, and compute its digest."""
         self.file = file
         self.digest = blob_digest(file)
 
@@ -156,11 +159,10 @@ class ProofSystem:
         return self.ask("tables")[0].decode()
 
     def commit(self, values: Mapping[str, Argument], salt: bytes) -> bytes:
-        """Return the salted hash that stands for the hidden arguments in a proof. It does not depend on any program.
+        """Return the salted hash that represents the hidden arguments in a proof. It does not depend on any program.
 
-        `values` has these arguments by parameter name.
-
-        `salt` is 32 secret bytes. Raises WrongArguments or InvalidField.
+        `values` has the arguments by parameter name, and `salt` is 32 secret bytes. Raises WrongArguments or
+        InvalidField.
         """
         if not 1 <= len(values) <= binary.PARAMETERS_MAX:
             raise errors.WrongArguments(
@@ -187,8 +189,7 @@ class ProofSystem:
     def statement(self, program: bytes, call: Call, terms: ProofTerms) -> StarkStatement:
         """Run a call of the bytecode `program`, and return what a proof of it would state, without proving it.
 
-        `terms` says what the proof is bound to and which arguments it hides. Raises like `run`, and ProofTooLong if the
-        run is too long to prove.
+        Raises the same errors as `run`, and ProofTooLong if the run is too long to prove.
         """
         arguments, secrets = _split_arguments(program, call, terms.hidden)
         return self._build_statement(program, call, terms, arguments, secrets)
@@ -196,9 +197,8 @@ class ProofSystem:
     def prove(self, program: bytes, call: Call, terms: ProofTerms, limits: ProverLimits = _WIDEST_LIMITS) -> StarkProof:
         """Run a call of the bytecode `program`, and return a proof of how it ended, even if that is a trap.
 
-        Raises like `statement`. At its `limits` it raises RunTimeout, Interrupted, or UnsupportedMachine with the field
-        `memory`. If the prover crashes, it raises WorldError. `terms` says what the proof is bound to and which
-        arguments it hides.
+        Raises the same errors as `statement`, and WorldError if the prover crashes. Reaching one of the `limits` raises
+        RunTimeout, Interrupted, or UnsupportedMachine with the field `memory`.
         """
         arguments, secrets = _split_arguments(program, call, terms.hidden)
         statement = self._build_statement(program, call, terms, arguments, secrets)
@@ -220,7 +220,7 @@ class ProofSystem:
         """Verify that `proof` proves its statement about `program`, within `fuel`. Raises BadProof otherwise.
 
         The caller must check that this is the statement it wants, with `statements.require_same`. The result is the
-        same on every machine; one without enough memory raises UnsupportedMachine.
+        same on every machine, except that too little memory raises UnsupportedMachine.
         """
         statement = proof.statement
         if len(proof.proof) > PROOF_BYTES_MAX:
@@ -245,11 +245,8 @@ class ProofSystem:
             raise errors.BadProof(message, field=field) from None
 
     def request_verification(self, *fields: WireField, fuel: int) -> None:
-        """Send a request to the STARK verifier, and raise WireRefusal if it rejects the proof.
-
-        `fields` are the operation and its arguments. `fuel` limits the verifier's work, and the protocol fixes its
-        memory.
-        """
+        """Send the operation and arguments in `fields` to the verifier, and raise WireRefusal if it rejects the
+        proof."""
         wire.decode_response(self.sandbox.run_metered(wire.encode_request(fields), fuel, VERIFY_MEMORY_BYTES)[0])
 
     def request_proof(self, *fields: WireField, limits: ProverLimits = _WIDEST_LIMITS) -> bytes:
@@ -277,22 +274,14 @@ class ProofSystem:
     def _run(
         self, program: bytes, call: Call, arguments: tuple[StarkArgument, ...], secrets: _Secrets, fuel: int = _RUN_FUEL
     ) -> TracedRun:
-        """Run a call of the bytecode `program` without proving it, and return how it ended.
-
-        `arguments` is the public form of its arguments, and `secrets` has the hidden values. `fuel` limits the tracer's
-        work.
-        """
+        """Trace a call whose arguments are already split into their public form and the hidden values."""
         asked = wire.call_fields(program, call.function, arguments, call.cycles_max)
         return decode_traced_run(self.ask("run", *asked, *secrets.fields(), fuel=fuel))
 
     def _build_statement(
         self, program: bytes, call: Call, terms: ProofTerms, arguments: tuple[StarkArgument, ...], secrets: _Secrets
     ) -> StarkStatement:
-        """Run a call of the bytecode `program`, and return the statement that a proof of the run makes.
-
-        `terms` says what the proof is bound to. `arguments` is the public form of the arguments, and `secrets` has the
-        hidden values.
-        """
+        """Run a call of the bytecode `program`, and return the statement that a proof of the run makes."""
         run = self._run(program, call, arguments, secrets)
         return StarkStatement(
             verifier=self.digest,
@@ -422,18 +411,13 @@ def _choose_table_class(run: TracedRun, wanted: int | None, *, hidden: bool) -> 
 
 
 def _describe_invalid_proof(fault: str) -> str:
-    """Return the message for a rejected proof, without details that only the library's authors would understand.
-
-    `fault` is the reason that the STARK verifier gave.
-    """
+    """Return the message for a proof that the verifier rejected for `reason`, without the library's internal
+    details."""
     return "the proof is invalid" if fault.startswith("the proof does not hold") else f"the proof is invalid ({fault})"
 
 
 def _convert_refusal(refusal: WireRefusal, memory_bytes: int) -> errors.QuorateError:
-    """Return the error that users see for a failed request to the proof system.
-
-    `memory_bytes` is the memory limit that the request had.
-    """
+    """Return the error that users see for a failed request whose memory limit was `memory_bytes`."""
     if refusal.name in ("too_long", "fuel"):
         message = "the run or its program does not fit the largest tables"
         return errors.ProofTooLong(message, field="rows", limit=f"{CLASSES[-1]} rows", fix=_SHORTER)

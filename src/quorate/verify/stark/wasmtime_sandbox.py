@@ -1,7 +1,7 @@
-"""Runs a proof system in wasmtime. It gets no imports, and a new instance for each request.
+"""Runs a proof system in wasmtime, without imports and in a new instance for each request.
 
-There are two compiled forms. The metered one counts fuel, so that a verification ends the same way on every machine.
-The one for proving only polls a flag, which is faster and lets another thread interrupt it.
+The module is compiled in two forms. The metered form counts fuel, so that a verification ends the same way on every
+machine. The form for proving only polls a flag, which is faster and lets another thread interrupt it.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Sandbox:
             if self._metered is None:
                 engine = _create_engine(_METERED)
                 self._metered = engine, self._load_module(engine, _METERED)
-                for part in self._metered:  # at the exit, wasmtime's library would be gone before them
+                for part in self._metered:  # close them at exit, before wasmtime's library is unloaded
                     weakref.finalize(self, part.close)
         engine, module = self._metered
         with wasmtime.Store(engine) as store:
@@ -78,7 +78,7 @@ class Sandbox:
             if not self._stoppable:
                 with self._load_module(_create_engine(_STOPPABLE), _STOPPABLE) as module:
                     self._stoppable = bytes(module.serialize())
-        # The flag belongs to the engine. With a shared one, the end of one proof would end all.
+        # Each proof needs its own engine, because an interruption stops everything that runs in the engine.
         engine = _create_engine(_STOPPABLE)
         with wasmtime.Module.deserialize(engine, self._stoppable) as module, wasmtime.Store(engine) as store:
             store.set_epoch_deadline(1)
@@ -168,7 +168,7 @@ def _explain_trap(store: wasmtime.Store, exports: Any, trap: wasmtime.Trap, memo
 
 
 def _build_memory_error() -> UnsupportedMachine:
-    """Return the error for a machine that ran out of memory below the limit. That says nothing about the proof."""
+    """Return the error for a machine that ran out of memory below the limit. The proof itself may still be valid."""
     return UnsupportedMachine(
         "this machine has too little free memory for the proof system",
         field="memory",
@@ -187,7 +187,7 @@ def _load_cache_key(path: Path) -> bytes | None:
         with tempfile.NamedTemporaryFile(dir=path.parent) as draft, contextlib.suppress(FileExistsError):
             draft.write(os.urandom(KEY_BYTES))
             draft.flush()
-            os.link(draft.name, path)  # of two processes that start together, the first wins
+            os.link(draft.name, path)  # if two processes race, the first one's key is kept
     with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
         found = os.fstat(file.fileno())
         is_own = found.st_uid == os.geteuid() and not found.st_mode & 0o077 and found.st_size == KEY_BYTES

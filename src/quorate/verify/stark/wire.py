@@ -1,4 +1,4 @@
-"""Encodes requests to the proof system, and decodes its responses. `proofs/src/door/` is the other side.
+"""Encodes requests to the proof system, and decodes its responses. The Rust counterpart is in `proofs/src/door/`.
 
 Both are lists of fields. A field is its length in 4 bytes, followed by its bytes. An integer is a field of 8 bytes.
 Everything is little-endian. A request begins with its operation. A response begins with `ok`, or with an error name.
@@ -20,10 +20,9 @@ _FIELDS_MAX: Final = 256
 
 
 class WireRefusal(Exception):
-    """The proof system rejected a request or gave no response. `name` says why, in one word."""
+    """The proof system rejected a request or gave no response. `name` is a one-word code, and `detail` explains it."""
 
     def __init__(self, name: str, detail: str = "") -> None:
-        """Keep the one-word `name` of the proof system's error, and its explanation in `detail`."""
         super().__init__(f"{name}: {detail}")
         self.name = name
         self.detail = detail
@@ -82,7 +81,7 @@ def call_fields(program: bytes, function: str, arguments: Sequence[StarkArgument
 
 
 def statement_fields(program: bytes, statement: StarkStatement) -> list[WireField]:
-    """Return the fields that describe a call of the bytecode `program` and its claimed end, for a proof request."""
+    """Return the request fields that describe a call of the bytecode `program` and its claimed outcome."""
     path = () if statement.pc is None or statement.cycles is None else (statement.pc, statement.cycles)
     return [
         *call_fields(program, statement.function, statement.arguments, statement.cycles_max),
@@ -92,10 +91,7 @@ def statement_fields(program: bytes, statement: StarkStatement) -> list[WireFiel
 
 
 def secret_fields(values: Mapping[str, Argument], salt: bytes) -> list[WireField]:
-    """Return the fields with a proof's hidden arguments, for a request to the proof system.
-
-    `values` has these arguments by parameter name, and `salt` is the secret salt of their hash.
-    """
+    """Return the request fields with a proof's hidden arguments (`values`, by name) and the salt of their hash."""
     fields: list[WireField] = [salt, len(values)]
     for name, value in values.items():
         argument = build_argument(name, value)
