@@ -85,13 +85,13 @@ def require_options(name: ProofMethod, given: Mapping[ProofOption, bool]) -> Non
             )
 
 
-def _require_between(option: ProofOption, number: int, most: int) -> None:
+def _require_between(option: ProofOption, number: int, maximum: int) -> None:
     """Raise InvalidField unless `number`, the value of a proof method's `option`, is from 1 to `maximum`."""
-    if not 1 <= number <= most:
+    if not 1 <= number <= maximum:
         raise InvalidField(
             f"the value {number} for {option} is out of range",
             field=option,
-            limit=f"1 to {most}",
+            limit=f"1 to {maximum}",
             fix="choose a number within that range",
         )
 

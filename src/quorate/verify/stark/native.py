@@ -44,8 +44,8 @@ def run_native_prover(request: bytes, limits: ProverLimits, program: Path = PROG
             resource.prlimit(process.pid, resource.RLIMIT_DATA, (limits.memory_bytes, limits.memory_bytes))
 
         def work() -> bytes:
-            response, complaint = process.communicate(request)
-            error_output.append(complaint)
+            response, stderr = process.communicate(request)
+            error_output.append(stderr)
             return response
 
         response = run_with_watchdog(work, process.kill, limits)

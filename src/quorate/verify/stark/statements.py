@@ -154,8 +154,8 @@ def require_canonical(statement: StarkStatement) -> None:
     """
     try:
         decode(encode(statement), StarkStatement)  # validates it, in case it was built and not decoded
-    except (MalformedBytes, InvalidField) as fault:
-        raise BadProof(fault.message, field=fault.field, limit=fault.limit) from None
+    except (MalformedBytes, InvalidField) as error:
+        raise BadProof(error.message, field=error.field, limit=error.limit) from None
     for argument in statement.arguments:
         sizes = {argument.size, argument.size if argument.value is None else len(argument.value)}
         if sizes != {CELL_BYTES if argument.kind == "int" else min(argument.size, ARGUMENT_BYTES_MAX)}:

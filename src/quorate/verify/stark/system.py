@@ -275,8 +275,8 @@ class ProofSystem:
         self, program: bytes, call: Call, arguments: tuple[StarkArgument, ...], secrets: _Secrets, fuel: int = _RUN_FUEL
     ) -> TracedRun:
         """Trace a call whose arguments are already split into their public form and the hidden values."""
-        asked = wire.call_fields(program, call.function, arguments, call.cycles_max)
-        return decode_traced_run(self.ask("run", *asked, *secrets.fields(), fuel=fuel))
+        fields = wire.call_fields(program, call.function, arguments, call.cycles_max)
+        return decode_traced_run(self.ask("run", *fields, *secrets.fields(), fuel=fuel))
 
     def _build_statement(
         self, program: bytes, call: Call, terms: ProofTerms, arguments: tuple[StarkArgument, ...], secrets: _Secrets
@@ -329,9 +329,9 @@ def require_declared(statement: StarkStatement, program: bytes) -> binary.Binary
     try:
         decoded = binary.decode(program)
         statements.require_fit(statement, find_export(decoded, statement.function))
-    except (errors.BadContract, errors.UnknownFunction) as fault:
-        field = "program" if isinstance(fault, errors.BadContract) else "function"
-        raise errors.BadProof(fault.message, field=field) from None
+    except (errors.BadContract, errors.UnknownFunction) as error:
+        field = "program" if isinstance(error, errors.BadContract) else "function"
+        raise errors.BadProof(error.message, field=field) from None
     return decoded
 
 
@@ -410,10 +410,12 @@ def _choose_table_class(run: TracedRun, wanted: int | None, *, hidden: bool) -> 
     return wanted or run.rows
 
 
-def _describe_invalid_proof(fault: str) -> str:
+def _describe_invalid_proof(reason: str) -> str:
     """Return the message for a proof that the verifier rejected for `reason`, without the library's internal
     details."""
-    return "the proof is invalid" if fault.startswith("the proof does not hold") else f"the proof is invalid ({fault})"
+    return (
+        "the proof is invalid" if reason.startswith("the proof does not hold") else f"the proof is invalid ({reason})"
+    )
 
 
 def _convert_refusal(refusal: WireRefusal, memory_bytes: int) -> errors.QuorateError:

@@ -98,8 +98,8 @@ class Sandbox:
                 return wasmtime.Module.deserialize(engine, code)
         try:
             module = wasmtime.Module(engine, self._file)
-        except wasmtime.WasmtimeError as fault:
-            raise MalformedModule(decode_printable(str(fault).encode()), field="verifier") from None
+        except wasmtime.WasmtimeError as error:
+            raise MalformedModule(decode_printable(str(error).encode()), field="verifier") from None
         if module.imports:
             raise ForbiddenImport(
                 "the verifier file has WebAssembly imports, which a program that checks proofs must not have",
@@ -125,10 +125,10 @@ def _run_request(store: wasmtime.Store, module: wasmtime.Module, request: bytes,
         return _read_span(store, memory, exports["answer"](store), ANSWER_BYTES_MAX)
     except wasmtime.Trap as trap:
         raise _explain_trap(store, exports, trap, memory_bytes) from None
-    except (wasmtime.WasmtimeError, LookupError, TypeError, AttributeError, ValueError) as fault:
-        if exports is None and "os error" in str(fault):
+    except (wasmtime.WasmtimeError, LookupError, TypeError, AttributeError, ValueError) as error:
+        if exports is None and "os error" in str(error):
             raise _build_memory_error() from None
-        raise WireRefusal("fault", f"the file is not a proof system: {decode_printable(str(fault).encode())}") from None
+        raise WireRefusal("fault", f"the file is not a proof system: {decode_printable(str(error).encode())}") from None
 
 
 def _read_span(store: wasmtime.Store, memory: wasmtime.Memory, span: int, size_max: int) -> bytes:
