@@ -178,7 +178,7 @@ def _find_common_failure(ballot: Ballot) -> str:
 def run(terms: JudgedTerms, job: Job, cohort: Cohort, world: Surroundings) -> tuple[MemberWork, ...]:
     """Step 4: let each member of the round run the program and make its claim.
 
-    In a spot check, the first member's commitment determines whether further members must run the program too.
+    Under the proof method `rerun`, the first member's commitment determines whether a second one runs the program too.
     """
     method = method_of(terms.agreement.proof)
     number = cohort.number

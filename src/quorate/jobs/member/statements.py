@@ -1,6 +1,5 @@
-"""Builds a member's messages about its assignment. They depend only on its state, so that a repeated request gets the
-same bytes (protocol R4).
-"""
+"""Builds a provider's messages about its assignment. They depend only on its saved state, so that a repeated request
+gets an identical response (rule R4 of docs/spec/protocol.md)."""
 
 from __future__ import annotations
 
@@ -54,11 +53,9 @@ def build_own_claim(state: LeaseState) -> Claim:
 
 
 def build_final_evidence(state: LeaseState) -> tuple[Send, ...]:
-    """Return the message in which the provider's enclave attests to the job's result, or nothing if the job ran in
-    none.
+    """Return the message in which the provider's enclave attests to the result, or () for a job without an enclave.
 
-    Send it just before the result is revealed, which does not count without it. It discloses the provider's vote, so do
-    not send it earlier.
+    Send it just before the reveal, which does not count without it. Sending it earlier would disclose the vote.
     """
     return (Send(state.node, state.final, after_save=False),) if state.final else ()
 
@@ -101,8 +98,7 @@ def build_use_report(state: LeaseState) -> tuple[Post, ...]:
 
 
 def build_idle_cancel_ack(order: CancelOrder, member: NodeId) -> CancelAck:
-    """Return the response of the provider `member` to the cancellation `order` of a job that it does not know: it never
-    started.
+    """Return the "not started" response of the provider `member` to the cancellation of a job that it has no record of.
 
     Either the assignment never arrived, or the provider died before it committed to a result.
     """

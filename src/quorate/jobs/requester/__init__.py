@@ -1,1 +1,1 @@
-"""The requester's side of a job: its whole life on the node of its user."""
+"""The requester's side of a job: the state machine that takes it from submission to settlement on the user's node."""

@@ -1,8 +1,8 @@
-"""How the requester's node checks the enclaves of a job (docs/adr/privacy.md).
+"""Checks the enclaves of a job on the requester's node (docs/adr/privacy.md).
 
-While a member works, it must attest to a new nonce at an interval. If its evidence is invalid or does not arrive, it is
-replaced. Its reveal counts only with final evidence for that claim. All evidence must contain the key for which the
-client encrypted the input key.
+While a provider works, its enclave must periodically attest to a new nonce. A provider whose attestation is invalid or
+missing is replaced. Its reveal counts only together with a final attestation of that result. Every attestation must
+contain the enclave key for which the client encrypted the input key.
 """
 
 from __future__ import annotations
@@ -25,13 +25,11 @@ from quorate.privacy.enclave_evidence import verified, vouched_body
 
 INTERVAL_MS = 10_000
 UNANSWERED_MAX = 15
-"""A member that sends other messages but leaves so many challenges in a row unanswered loses its place."""
+"""A provider that is online but ignores this many consecutive challenges is replaced."""
 
 
 def build_challenge(state: JobState, nonce: bytes) -> EnclaveChallenge:
-    """Return the request that a provider's enclave proves its identity for this job, by attesting to the fresh value
-    `nonce`.
-    """
+    """Return the challenge that asks a provider's enclave to prove its identity by attesting to the fresh `nonce`."""
     return EnclaveChallenge(
         agreement=state.agreement_id,
         program=state.value.core.program.digest,
@@ -79,7 +77,7 @@ def on_evidence(state: JobState, sender: NodeId, evidence: MemberEvidence, now: 
     if slot is None or slot.gone or slot.opening is not None or evidence == slot.final:
         return state, ()
     if evidence.nonce and evidence.nonce != _derive_nonce(state, slot):
-        return state, ()  # a late or repeated answer
+        return state, ()  # a late or repeated response to an earlier challenge
     if fault := _find_evidence_error(state, sender, evidence):
         why = f"its enclave evidence is invalid: {fault}"
         if spare_members.may_withdraw(state, slot):

@@ -1,10 +1,11 @@
-"""How a job ends: delivery, rejection, failure, timeout or cancellation. One settlement follows each of them.
+"""Handles the ways in which a job ends: delivery, rejection, failure, timeout or cancellation. Each leads to one
+settlement.
 
-    accepted and delivered ──▶ Settle        split and used up ──▶ Settle
-    everything else with an open escrow ──▶ Cancel (R6)
+    result accepted and delivered ──▶ Settle        no agreed result and no rounds left ──▶ Settle
+    everything else with an open escrow ──▶ Cancel (rule R6 of docs/spec/protocol.md)
 
-A job is reported as ended only after its members have confirmed that its program has stopped. If this node was offline
-while its members had the ledger pay them, it still requests the result from them, as long as the timeouts allow.
+A job is reported as ended only after its reachable providers have confirmed that its program has stopped. If this node
+was offline while they had the ledger pay them, it still requests the result from them, as long as the timeouts allow.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ def on_phase_timeout(state: JobState, now: Millis) -> JobStep:
         return _conclude(state, now)
     if state.stage == "delivering" and (last := complete_if_delivered(state, now))[0].acknowledged:
         return last
-    if state.stage == "delivering" and may_be_paid(state):  # cancelling would end their uploads
+    if state.stage == "delivering" and may_be_paid(state):  # a cancellation would abort the providers' uploads
         detail = f"the job timed out waiting for {describe_awaited(state)}"
         state = replace(state, ending="timed_out", error="VerifyTimeout", detail=detail)
         return _settle(note(state, now, detail), now)
@@ -101,7 +102,7 @@ def on_phase_timeout(state: JobState, now: Millis) -> JobStep:
 def _list_large_results(state: JobState) -> tuple[Arrival, ...]:
     """Return the job's agreed large results, marked as not yet stored here.
 
-    The ledger serves them if the providers have made it pay for them.
+    They can be fetched from the ledger if the providers were paid through a forced round (see `can_be_forced`).
     """
     tally = state.current.tally
     if tally is None or not can_be_forced(state):
@@ -155,9 +156,9 @@ def cancel(state: JobState, now: Millis) -> JobStep:
 
 
 def abandon(state: JobState, now: Millis) -> JobStep:
-    """End a job whose state was restored from a backup, because the node may have decided more since.
+    """End a job whose state was restored from a backup, because the node may have made further decisions after it.
 
-    The ledger gets only statements that were saved, and so cannot differ from later ones. Providers that still work are
+    Only saved statements are posted to the ledger, so none can contradict a later one. Providers that still work are
     told to stop at their next heartbeat.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
@@ -228,7 +229,8 @@ def repeat_stop_order(state: JobState, heard: Mapping[NodeId, Millis], now: Mill
 
 
 NO_PANEL = "too few of the contract's members agreed; the ledger replaces those that stay silent, so call again later"
-"""A contract call has one round: only the ledger replaces its members."""
+"""The error message for a contract call without a quorum. A call has only one round, and the ledger picks its
+members."""
 NO_QUORUM = "too few providers returned the same result in time, and no others are left to try"
 NO_PROOF = "no provider returned a valid proof in time, and the job is not run with a weaker proof method"
 
@@ -320,11 +322,11 @@ def fetch_missing_logs(state: JobState) -> tuple[Effect, ...]:
 
 
 def _add_commonest_refusal(state: JobState, lacking: str) -> str:
-    """Return the message for a job that got no result: `lacking`, which says what was missing, followed by the
-    commonest reason for which its providers refused it.
+    """Return the message for a job that got no result: `reason`, followed by the providers' most common refusal.
 
-    That refusal often says what the user can repair, such as a damaged data set. If it has a fix, and at least half of
-    the providers refused, it is the whole message. Its text comes from third parties, so it is escaped and shortened.
+    That refusal often names something that the user can repair, such as a damaged data set. If it includes a fix, and
+    at least half of the providers refused, it is the whole message. It is untrusted text, so it is escaped and
+    shortened.
     """
     gone = Counter(slot.gone for past in state.rounds for slot in past.slots if slot.gone.startswith("refused: "))
     if not gone:
@@ -442,9 +444,10 @@ def _accept_delivery(state: JobState, arrived: Sequence[Arrival], now: Millis) -
     tally = state.current.tally
     receipts = {result: build_delivery_ack(state, result) for result in state.acknowledged}
     assert tally is not None
-    # A member keeps one acknowledgement. If each has its own, they can show the ledger enough of them together.
+    # A provider keeps only one acknowledgement. Sending each the one for its own result lets them jointly prove to the
+    # ledger that enough results were delivered.
     acks = tuple(Send(member, receipts[own.get(member, state.acknowledged[0])]) for member in tally.agreed)
-    # Only the ledger decides whether a call takes effect, so a call is complete only after its settlement.
+    # Only the ledger decides whether a contract call takes effect, so a call is complete only after its settlement.
     state, posts = _settle(state, now) if state.value.core.effective_call else _conclude(state, now)
     return state, posts if state.terms.channel else (*acks, *posts)  # the voucher replaces the acknowledgements
 
@@ -526,10 +529,9 @@ def build_settlement_effects(state: JobState) -> tuple[Effect, ...]:
 
 
 def build_close_request(state: JobState) -> Post:
-    """Return the transaction that asks the ledger again to pay or refund a job, if the first Settle or Cancel brought
-    no settlement.
+    """Return the transaction that asks the ledger to close the job, for when a Settle or Cancel brought no settlement.
 
-    The ledger then ends periods for evidence that are over, or repeats the existing settlement. Posting the first
+    The ledger then closes any expired window for evidence, or resends the existing settlement. Posting the first
     transaction again would only repeat its first response.
     """
     return Post(CloseForced(network=state.terms.network, agreement=state.agreement_id))
@@ -590,8 +592,7 @@ def _end_without_result(state: JobState, settlement: Settlement, now: Millis) ->
 
 
 def _finish(state: JobState, settlement: Settlement, now: Millis) -> JobState:
-    """Return the state of a paid or refunded job, marked as done. A smart-contract call learns only from the
-    `settlement` whether it succeeded.
+    """Return the state of a paid or refunded job, marked as done. A contract call takes its outcome from `settlement`.
 
     `now` is the node's time in Unix milliseconds.
     """
@@ -612,8 +613,8 @@ CALL_ENDINGS = {
     "unseen": ("JobFailed", "the outcome of the call never reached the ledger, so the call changed nothing"),
     "void": ("JobFailed", "no accepted outcome was delivered, so the call changed nothing"),
 }
-"""The errors of calls whose members agreed but that took no effect. A call that failed, as all members agree, is
-complete: the failure is its outcome."""
+"""The error class and message for each result with which a contract call takes no effect. A call whose members agree
+that the contract itself failed is not listed: it counts as completed, with that failure as its outcome."""
 
 
 def _apply_call_result(state: JobState, call: CallSettled) -> JobState:
@@ -631,10 +632,10 @@ FORGOTTEN = "the ledger settled this job more than a day ago and no longer has t
 
 
 def _end_forgotten(state: JobState, now: Millis) -> JobState:
-    """Return the job's state marked as done, because this node missed its settlement (payment) and the ledger has
-    forgotten it.
+    """Return the job's state marked as done, because this node missed its settlement and the ledger no longer stores
+    it.
 
-    Only a smart-contract call has no outcome by now; it is reported as failed.
+    Only a smart-contract call can still lack an outcome at this point; it is reported as failed.
 
     `now` is the node's time in Unix milliseconds.
     """
@@ -690,9 +691,9 @@ def _describe_unsaved_stop(state: JobState) -> str:
     return f"the job was {STOPPED_UNSAVED}; nothing is due" if is_stopped else ""
 
 
-# Returns a job to a round that the ledger has paid for. This node may give up a round because it did not receive the
-# reveals or deliveries. The members can still force that round and be paid. They then owe the result, and the job
-# goes back to that round.
+# The functions below return a job to a round that the ledger has paid for. This node may give up a round because it did
+# not receive the reveals or deliveries. The members can still force that round and be paid. They then owe the result,
+# and the job goes back to that round.
 
 
 def can_be_forced(state: JobState) -> bool:
@@ -715,10 +716,9 @@ def may_be_paid(state: JobState) -> bool:
 
 
 def find_paid_round(state: JobState) -> Round | None:
-    """Return the round (attempt to run the job) whose result the ledger has accepted and paid for, so that the job can
-    collect it.
+    """Return the round whose result the ledger has accepted and paid for, so that the job can collect that result.
 
-    Return None if the ledger has paid for no result, or for none of a round that this job can go back to.
+    Return None if the ledger paid for no result, or if the job cannot return to that round.
     """
     if (settlement := state.settled) is None or not settlement.accepted:
         return None
@@ -746,9 +746,7 @@ def reopen_round(state: JobState, paid: Round, now: Millis) -> JobState:
 
 
 def _list_payable_rounds(state: JobState) -> list[Round]:
-    """Return the job's rounds (attempts) for which the providers could make the ledger pay: enough votes agree, or
-    could with the missing ones.
-    """
+    """Return the rounds for which the providers could make the ledger pay, because they have or may have a quorum."""
     return [past for past in state.rounds if _may_have_quorum(state, past)] if can_be_forced(state) else []
 
 

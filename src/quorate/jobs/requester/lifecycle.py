@@ -1,20 +1,21 @@
-"""The state machine of a job on the requester's node: the seven steps of `walk` as rows (stage, event) -> handler.
+"""The state machine of a job on the requester's node: the steps of `jobs/walk.py` as a table (stage, event) -> handler.
 
     matching ──Matched──▶ escrow ──Opened──▶ wraps ──Wrapped──▶ round ──all committed──▶ opening
-                                   └── public job: no wraps ────▶ ▲                        │    │ threshold
-                                                                  └── split: fresh cohort ─┘    ▼
-                                            done ◀──Settled── settling ◀──Stored── delivering ◀─┘
-    a split vote that is paid for, and no further round: opening ──▶ collecting ──Stored──▶ settling
-    before settling: CancelAsked ──▶ stopping ──members answered──▶ settling
-                     a phase times out ──▶ stopping
-    the match phase times out in escrow: the job is over, and cancelled should the escrow still open
-    Abandoned, in every stage: the job fails, and the ledger ends it
-    Settled before settling: done; but from round to delivering an accepted result is waited for first
+                                 └── public job: no wraps ────▶ ▲                        │    │ threshold
+                                                                └── split: fresh cohort ─┘    ▼
+                                         done ◀──Settled── settling ◀──Stored── delivering ◀──┘
 
-Rules of this file: no await, no socket, no clock, no randomness, no signing. Time is `now`, and messages to send are
-effects. Repeated and late messages change nothing. An event without a row for the present stage is ignored, since peers
-may send anything at any time. `rounds.py` has the rounds, `endings.py` the ends of a job, `local_jobs.py` the jobs that
-the node runs itself, `vouchers.py` what differs if a channel pays, and `proofs.py` the claims that need a proof.
+* In `wraps` the client encrypts the input key for each provider. In `opening` the providers reveal their votes.
+* If the votes differ, the job pays for split votes and no round is left, `collecting` fetches the differing results.
+* A cancellation or timeout leads to `stopping` until the providers have confirmed, and then to `settling`.
+* A timeout in `escrow` ends the job at once. If the escrow opens afterwards, it is cancelled.
+* `Abandoned` (the state was restored from a backup) fails an undecided job, which the ledger then settles.
+* An early `Settled` ends the job, unless the ledger paid for a result that is still to be delivered.
+
+This file uses no I/O, clock, randomness or signing: the time is the argument `now`, and messages are returned as
+effects. Repeated and late messages change nothing. An event without a row for the current stage is ignored, since peers
+may send anything at any time. See also `rounds.py` (voting), `endings.py` (how a job ends), `local_jobs.py` (jobs that
+the node runs itself), `vouchers.py` (payment through a channel) and `proofs.py` (results that need a proof).
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ JobHandler: TypeAlias = Callable[[JobState, JobEvent, Millis], JobStep]
 
 MATCH_RETRY_MS = 250
 SETTLE_RETRY_MS = 15_000
-"""How often the closing transaction is posted again until its event arrives. The ledger repeats the event then."""
+"""How often an unanswered transaction is posted again. The ledger responds to a repeat by resending its event."""
 
 
 def begin(job: Signed, job_id: JobId, secret: bytes, now: Millis, kept: bytes = b"", name: str = "") -> JobStep:
@@ -102,8 +103,8 @@ def must_save(before: JobState, after: JobState) -> bool:
 
 
 def _select_durable_fields(state: JobState) -> tuple[object, ...]:
-    """Return the parts of a job's state, apart from its rounds, that must be written to disk when they change."""
-    # No need to save: the ledger repeats its response for an open escrow, and members resend reveals and deliveries.
+    # These two stages are not saved separately: after a restart the ledger confirms the open escrow again, and the
+    # providers resend their reveals and deliveries.
     stage = {"wraps": "escrow", "delivering": "opening"}.get(state.stage, state.stage)
     ends = (state.ending, state.error, state.stopped, state.ended_ms, state.settled_ms)
     return (stage, state.agreement, state.wraps, ends)
@@ -365,11 +366,10 @@ def _on_tick_awaiting_escrow(state: JobState, event: JobEvent, now: Millis) -> J
 
 
 def _is_cut_off(state: JobState, event: Tick, now: Millis) -> bool:
-    """Return whether this node reaches neither the ledger nor any provider that the job waits for, according to the
-    timer `event`.
+    """Return whether this node can reach neither the ledger nor any provider that the job waits for.
 
-    Those may continue, and settle, without this node. So the job's timeouts pause as if the node were down, for as long
-    as the ledger would repeat its settlement.
+    The providers may continue and settle without this node. So the job's timeouts pause as if the node were down, for
+    as long as the ledger would resend its settlement.
 
     `now` is the node's time in Unix milliseconds.
     """
@@ -382,12 +382,11 @@ def _is_cut_off(state: JobState, event: Tick, now: Millis) -> bool:
 
 
 def _has_lost_all_providers(state: JobState, event: Tick, now: Millis) -> bool:
-    """Return whether a vote that could take substitutes reaches none of the providers that were drawn for it.
+    """Return whether this node can reach none of the job's candidate providers, in a vote that has substitutes.
 
-    The fault is then probably this node's own link, even if the ledger runs beside it. Replacing the members that are
-    still at work would keep only those that have committed at once. So the timeouts pause, for one transfer timeout.
-
-    `now` is the node's time in Unix milliseconds.
+    The cause is then probably this node's own connection, even if it can still reach a local ledger. Replacing the
+    providers that are still working would keep only those that committed immediately. So the timeouts pause, for at
+    most one transfer timeout. `now` is the node's time in Unix milliseconds.
     """
     core = state.value.core
     if event.peers is None or state.stage != "round" or not is_patient_vote(core):
@@ -533,7 +532,8 @@ REFUSALS = {
 }
 ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})
 CREDITS_BACK = "credits_are_free_again"
-"""The node's own status for a refusal that no longer applies (`node/roles/requester/credit_shortfalls.py`)."""
+"""A status that this node sets itself when a refusal for lack of credits no longer applies (see
+`node/roles/requester/credit_shortfalls.py`)."""
 RETRY_STATUSES = frozenset(
     {"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer", "bond_uncovered", CREDITS_BACK}
 )
