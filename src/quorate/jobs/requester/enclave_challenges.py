@@ -78,8 +78,8 @@ def on_evidence(state: JobState, sender: NodeId, evidence: MemberEvidence, now: 
         return state, ()
     if evidence.nonce and evidence.nonce != _derive_nonce(state, slot):
         return state, ()  # a late or repeated response to an earlier challenge
-    if fault := _find_evidence_error(state, sender, evidence):
-        why = f"its enclave evidence is invalid: {fault}"
+    if error := _find_evidence_error(state, sender, evidence):
+        why = f"its enclave evidence is invalid: {error}"
         if spare_members.may_withdraw(state, slot):
             return rounds.replace_member(state, slot, why, now)
         return note(state, now, f"{sender.hex()[:8]}: {why}"), ()
@@ -93,8 +93,8 @@ def _find_evidence_error(state: JobState, member: NodeId, evidence: MemberEviden
         return "the client did not encrypt the input key for this enclave's key"
     try:
         verified(state.value.core, state.agreement_id, member, evidence)
-    except EvidenceRefused as fault:
-        return fault.message[:80]
+    except EvidenceRefused as error:
+        return error.message[:80]
     return ""
 
 
@@ -130,10 +130,10 @@ def on_tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> Job
         if slot.commit is not None or not is_due or now >= slot.last_heard(heard) + QUIET_MS:
             continue
         if slot.unanswered >= UNANSWERED_MAX:
-            state, lost = rounds.replace_member(
+            state, replacement = rounds.replace_member(
                 state, slot, "its enclave did not respond to attestation challenges", now
             )
-            return state, (*effects, *lost)
+            return state, (*effects, *replacement)
         slot = replace(slot, challenged_ms=now, unanswered=slot.unanswered + 1)
         state = with_round(state, with_slot(state.current, slot))
         effects.append(Send(slot.member, build_challenge(state, _derive_nonce(state, slot)), after_save=False))

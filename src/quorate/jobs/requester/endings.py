@@ -250,9 +250,9 @@ def reject(state: JobState, now: Millis) -> JobStep:
         return _conclude(note(state, now, why), now)
     if vouchers.may_move(state):
         return vouchers.move_to_another_provider(state, now)
-    lacking = NO_PROOF if method_of(state.terms.proof).is_proved else NO_QUORUM
+    reason = NO_PROOF if method_of(state.terms.proof).is_proved else NO_QUORUM
     return _end_as_rejected(
-        state, NO_PANEL if state.value.core.effective_call else _add_commonest_refusal(state, lacking), now
+        state, NO_PANEL if state.value.core.effective_call else _add_commonest_refusal(state, reason), now
     )
 
 
@@ -321,22 +321,22 @@ def fetch_missing_logs(state: JobState) -> tuple[Effect, ...]:
     return tuple(Fetch((opening.body.log_digest,), (opening.member,)) for opening in opened)
 
 
-def _add_commonest_refusal(state: JobState, lacking: str) -> str:
+def _add_commonest_refusal(state: JobState, reason: str) -> str:
     """Return the message for a job that got no result: `reason`, followed by the providers' most common refusal.
 
     That refusal often names something that the user can repair, such as a damaged data set. If it includes a fix, and
     at least half of the providers refused, it is the whole message. It is untrusted text, so it is escaped and
     shortened.
     """
-    gone = Counter(slot.gone for past in state.rounds for slot in past.slots if slot.gone.startswith("refused: "))
-    if not gone:
-        return lacking
-    why, count = gone.most_common(1)[0]
+    refusals = Counter(slot.gone for past in state.rounds for slot in past.slots if slot.gone.startswith("refused: "))
+    if not refusals:
+        return reason
+    why, count = refusals.most_common(1)[0]
     refusal = ascii(why)[1:-1][:140]
-    asked = len(_list_all_slots(state))
-    if cause_and_fix(refusal)[1] and 2 * gone.total() >= asked:
-        return f"{count} of {asked} providers {refusal}"
-    return f"{lacking}; {count} {refusal}"
+    assigned = len(_list_all_slots(state))
+    if cause_and_fix(refusal)[1] and 2 * refusals.total() >= assigned:
+        return f"{count} of {assigned} providers {refusal}"
+    return f"{reason}; {count} {refusal}"
 
 
 def fail_undelivered(state: JobState, now: Millis) -> JobStep:
@@ -412,7 +412,7 @@ def forward_reveals(state: JobState, slot: Slot) -> tuple[Effect, ...]:
     if state.stage != "delivering" or any(arrival.member == slot.member for arrival in state.arrivals):
         return ()
     return tuple(
-        Send(slot.member, shown) for member, shown in collect_reveals(state.current).items() if member != slot.member
+        Send(slot.member, reveal) for member, reveal in collect_reveals(state.current).items() if member != slot.member
     )
 
 
@@ -422,10 +422,10 @@ def on_blobs_stored(state: JobState, event: Stored, now: Millis) -> JobStep:
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    have = set(event.digests)
+    stored = set(event.digests)
     arrivals = tuple(
         msgspec.structs.replace(arrival, stored=True)
-        if {arrival.result_digest, arrival.log_digest} <= have
+        if {arrival.result_digest, arrival.log_digest} <= stored
         else arrival
         for arrival in state.arrivals
     )
@@ -584,10 +584,10 @@ def _end_without_result(state: JobState, settlement: Settlement, now: Millis) ->
 
     `now` is the node's time in Unix milliseconds.
     """
-    over: Ending = state.ending if state.ending != "completed" else "failed"
+    ending: Ending = state.ending if state.ending != "completed" else "failed"
     detail = state.detail or f"a member had the ledger settle the job ({settlement.cause}), and no result was delivered"
     error = state.error or ("SessionFailed" if state.terms.is_joint else "JobFailed")
-    state = replace(state, stage="done", ending=over, error=error, detail=detail)
+    state = replace(state, stage="done", ending=ending, error=error, detail=detail)
     return _mark_ended(state, now)
 
 
@@ -757,6 +757,6 @@ def _may_have_quorum(state: JobState, past: Round) -> bool:
     terms = state.terms
     opened = collect_reveals(past)
     outcome = count_openings(opened, terms.proof, past.width).outcome
-    is_unheard = past.close is not None and len(opened) < len(past.close.members)
+    lacks_reveals = past.close is not None and len(opened) < len(past.close.members)
     is_plain = not terms.is_joint and not method_of(terms.proof).is_proved
-    return outcome == "accepted" or (outcome == "open" and is_unheard and is_plain)
+    return outcome == "accepted" or (outcome == "open" and lacks_reveals and is_plain)

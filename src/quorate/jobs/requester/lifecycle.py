@@ -127,8 +127,8 @@ def deadline(state: JobState) -> Millis | None:
     if state.stage == "matching":
         return Millis(min(state.stage_ms + MATCH_RETRY_MS, phase_deadline(state)))
     if state.stage == "escrow":
-        again = Millis(state.stage_ms + SETTLE_RETRY_MS)
-        return again if state.ended_ms else min(again, phase_deadline(state))
+        retry_ms = Millis(state.stage_ms + SETTLE_RETRY_MS)
+        return retry_ms if state.ended_ms else min(retry_ms, phase_deadline(state))
     if state.stage == "settling":
         return Millis(state.stage_ms + SETTLE_RETRY_MS)
     if state.stage == "collecting":
@@ -231,18 +231,18 @@ def _on_channel_covered(state: JobState, event: JobEvent, now: Millis) -> JobSte
     return _start_funded_job(state, now, f"channel {state.terms.channel.hex()[:8]} pays; this node chose its provider")
 
 
-def _start_funded_job(state: JobState, now: Millis, how: str) -> JobStep:
+def _start_funded_job(state: JobState, now: Millis, history_line: str) -> JobStep:
     """Assign a job whose money is reserved to its first providers, or first wait for the client to encrypt the input
     key for them.
 
-    `how` is the line for the job's history that says who holds the money.
+    `history_line` is the line for the job's history that says who holds the money.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
     # The job was cancelled or timed out while the escrow was opening. Cancel the escrow, so that the money is released.
     if state.ending != "completed":
         return endings.cancel(state, now)
-    state = note(replace(state, stage="wraps", stage_ms=now, error="", detail=""), now, how)
+    state = note(replace(state, stage="wraps", stage_ms=now, error="", detail=""), now, history_line)
     if state.wraps_keys and not state.wraps:
         return state, ()
     return rounds.start_round(state, now)
@@ -298,9 +298,9 @@ def _on_keys_wrapped(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     assert isinstance(event, Wrapped)
     if state.wraps:
         return state, ()
-    whom = f"{len(event.evidence)} attested enclaves" if event.evidence else f"{len(event.wraps)} members"
+    recipients = f"{len(event.evidence)} attested enclaves" if event.evidence else f"{len(event.wraps)} members"
     state = replace(state, wraps=event.wraps, evidence=event.evidence)
-    state = note(state, now, f"input key wrapped by the client for {whom}")
+    state = note(state, now, f"input key wrapped by the client for {recipients}")
     return rounds.start_round(state, now)
 
 
