@@ -123,6 +123,15 @@ def test_the_page_says_what_each_open_row_waits_for() -> None:
     assert [row.id for row in FEATURES if row.waits_for and f"| {row.feature} | {row.waits_for} |" not in page] == []
 
 
+def test_the_page_gives_each_area_one_tier() -> None:
+    page = (ROOT / "docs" / "status.md").read_text(encoding="utf-8")
+    tiers = read_table()["tiers"]
+    rows = [(area, name) for name, tier in tiers.items() for area in tier["areas"]]
+    assert len({area for area, _ in rows}) == len(rows)
+    assert [area for area, name in rows if f"| {area} | {name} |" not in page] == []
+    assert [name for name, tier in tiers.items() if f"| {name} | {tier['meaning']} |" not in page] == []
+
+
 def test_the_page_is_up_to_date() -> None:
     done = subprocess.run(
         [sys.executable, "docs/generate_status.py", "--check"], cwd=ROOT, capture_output=True, text=True

@@ -29,7 +29,8 @@ def read_table():
 
 def parse_rows(table):
     """Return the rows of the parsed table. Raise an error for a row that breaks its own rules."""
-    return tuple(msgspec.convert({"id": name, **row}, FeatureRow) for name, row in table.items() if name != "gaps")
+    rows = {name: row for name, row in table.items() if name not in ("tiers", "gaps")}
+    return tuple(msgspec.convert({"id": name, **row}, FeatureRow) for name, row in rows.items())
 
 
 def load_rows():
