@@ -1,4 +1,4 @@
-"""Certificates and lists of revocations (RFC 5280), and the way from a certificate up to a pinned root."""
+"""Parses certificates and revocation lists (RFC 5280), and verifies a certificate's chain up to a trusted root."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Roots = Mapping[str, str]
 """The names of trusted roots, by the SHA-256 of their keys in hex."""
 
 LAST_MS = 253_402_300_799_000
-"""The end of the year 9999, which is the last time that a certificate can name."""
+"""The end of the year 9999, which is the latest time that a certificate can contain."""
 _ECDSA_BITS = {der.oid("1.2.840.10045.4.3.2"): 256, der.oid("1.2.840.10045.4.3.3"): 384}
 _RSA_PSS = der.oid("1.2.840.113549.1.1.10")
 _CONSTRAINTS, _KEY_USAGE = der.oid("2.5.29.19"), der.oid("2.5.29.15")
@@ -28,7 +28,7 @@ _PEM = re.compile(rb"-----BEGIN (?:CERTIFICATE|X509 CRL|PUBLIC KEY)-----([A-Za-z
 
 @dataclass(frozen=True)
 class Issued:
-    """What certificates and lists of revocations have in common."""
+    """The fields that certificates and revocation lists have in common."""
 
     signed: bytes
     algorithm: bytes
@@ -89,7 +89,7 @@ def fingerprint(key: bytes) -> str:
 
 
 def unwrapped(data: bytes) -> list[bytes]:
-    """The DER of each certificate, list or key in a file, which is PEM or DER."""
+    """Return the DER of each certificate, revocation list or key in a PEM or DER file."""
     if data[:2] in (b"\x30\x81", b"\x30\x82") or not (blocks := _PEM.findall(data)):
         return [data]
     try:
@@ -122,8 +122,10 @@ def certificate_of(data: bytes) -> VendorCertificate:
 
 
 def chain_of(certificates: Iterable[bytes], roots: Roots, length: int) -> VendorChain:
-    """The chain of the one certificate that is no authority. A vendor's chains have one length, so no authority can
-    stand deeper than the vendor meant it to. Dates are not checked yet."""
+    """Build and verify the chain from the only leaf certificate up to a trusted root. Dates are not checked here.
+
+    A vendor's chains have a fixed `length`, so an authority cannot appear at a deeper level than the vendor intended.
+    """
     pool = [certificate_of(data) for data in dict.fromkeys(certificates)]
     links = [one for one in pool if not one.is_authority]
     if len(links) != 1:
@@ -144,7 +146,7 @@ def chain_of(certificates: Iterable[bytes], roots: Roots, length: int) -> Vendor
 
 
 def check_revocations(data: bytes, issuer: VendorCertificate, issued: Sequence[VendorCertificate], now_ms: int) -> None:
-    """Raises unless `data` is the present list of `issuer`, and names none of `issued`."""
+    """Raise unless `data` is the current revocation list of `issuer` and revokes none of `issued`."""
     body, algorithm, signature = _envelope(data)
     _, inner, name, begins, ends, *rest = body.items(5, 7)
     if inner.whole != algorithm.whole:

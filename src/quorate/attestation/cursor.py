@@ -1,4 +1,4 @@
-"""Reads a vendor's binary report from its start to its end."""
+"""A cursor that reads a vendor's binary report sequentially."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class ReportCursor:
         return little(self.take(size))
 
     def sized(self, size: int) -> bytes:
-        """The bytes after their length, which has `size` bytes."""
+        """Read a length prefix of `size` bytes, and return that many of the following bytes."""
         return self.take(self.number(size))
 
     @property
@@ -32,6 +32,6 @@ class ReportCursor:
         return self.at < len(self._data)
 
     def finish(self) -> None:
-        """Drivers hand out a buffer that is filled up with zeros."""
+        """Raise unless all remaining bytes are zero. Drivers return reports in a buffer that is padded with zeros."""
         if any(self._data[self.at :]):
             raise MalformedEvidence("the attestation report has bytes after its end", fix="pass only the report")

@@ -1,8 +1,8 @@
-"""Reads `enclaves.toml`, with which a user or an operator refuses hardware:
+"""Reads `enclaves.toml`, in which a user or an operator lists the hardware to refuse:
 
-refuse = ["intel-sgx", "TEE.fail"]    # families, or known breaks: each stands for the families that it hits
+refuse = ["intel-sgx", "TEE.fail"]    # hardware families, or known attacks (all affected families are refused)
 [firmware.amd-snp]
-microcode = 219
+microcode = 219                       # minimum version
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class _Rules(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def tightened(policy: EvidencePolicy, text: bytes) -> EvidencePolicy:
-    """`policy` with the rules of the file. They only refuse more. A mistake in them is an error, never ignored."""
+    """Return `policy` with the file's rules added. Rules can only make it stricter. An invalid rule is an error."""
     try:
         rules = msgspec.convert(tomllib.loads(text.decode()), _Rules)
     except (ValueError, RecursionError) as fault:

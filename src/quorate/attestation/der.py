@@ -1,7 +1,7 @@
-"""Reads DER (X.690), as far as certificates need it.
+"""Parses the subset of DER (X.690) that certificates need.
 
-AMD gives every certificate of a chip the serial number 0. `cryptography` warns of that, and has announced that it will
-refuse such certificates. So they are taken apart here, and the library only checks the signatures.
+AMD gives every chip certificate the serial number 0. `cryptography` warns about this, and has announced that it will
+reject such certificates. They are therefore parsed here, and the library only checks the signatures.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def unreadable() -> MalformedEvidence:
 
 
 class DerItem(NamedTuple):
-    """One item. `whole` has its tag and length too. Methods raise MalformedEvidence for an item of another form."""
+    """One DER item. `whole` includes the tag and length. Methods raise MalformedEvidence for an unexpected form."""
 
     tag: int
     body: bytes
@@ -44,7 +44,7 @@ class DerItem(NamedTuple):
         return found
 
     def number(self) -> int:
-        """A number that is not negative, and has at most four bytes."""
+        """Return the value of a non-negative INTEGER of at most four bytes."""
         body = self.content(INTEGER)
         if not 1 <= len(body) <= 4 or body[0] & 0x80:
             raise unreadable()
@@ -62,7 +62,7 @@ class DerItem(NamedTuple):
 
 
 def read(data: bytes) -> DerItem:
-    """The one item that fills `data`."""
+    """Parse `data` as exactly one item, without trailing bytes."""
     item = _item_at(data, 0)
     if len(item.whole) != len(data):
         raise unreadable()
@@ -70,7 +70,7 @@ def read(data: bytes) -> DerItem:
 
 
 def oid(dotted: str) -> bytes:
-    """The content of an object identifier. Identifiers are compared in this form."""
+    """Return the DER content bytes of a dotted object identifier. Identifiers are compared in this form."""
     first, second, *rest = map(int, dotted.split("."))
     content = bytearray()
     for arc in (40 * first + second, *rest):

@@ -1,4 +1,4 @@
-"""The table of the families of hardware, and the one function that verifies evidence of any of them."""
+"""The table of hardware families, and the function that verifies evidence from any of them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FAMILIES: dict[HardwareFamily, FamilyVerifier] = {
     "intel-sgx": FamilyVerifier("Intel SGX", lambda report: quotes.family_of(report) == "intel-sgx", verifier.verify),
     "nvidia-h100": FamilyVerifier("NVIDIA H100", nvidia.recognises, nvidia.verify),
     "arm-cca": FamilyVerifier("Arm CCA", cca.recognises, cca.verify),
-    "amd-snp": FamilyVerifier("AMD SEV-SNP", snp.recognises, snp.verify),  # last, because it has no magic
+    "amd-snp": FamilyVerifier("AMD SEV-SNP", snp.recognises, snp.verify),  # last, because it has no magic bytes
 }
 
 
@@ -32,6 +32,6 @@ def family_of(report: bytes) -> HardwareFamily | None:
 
 
 def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int) -> Measured:
-    """What the evidence says, if it is genuine at `now_ms` and meets the policy. Else a kind of EvidenceRefused."""
+    """Return the evidence's content if it is genuine at `now_ms` and meets the policy, or raise EvidenceRefused."""
     policy.check_family(evidence.family)
     return FAMILIES[evidence.family].verify(evidence, policy, now_ms)

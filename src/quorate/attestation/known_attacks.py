@@ -1,7 +1,7 @@
-"""Published attacks on the hardware of enclaves. The list is short, and only as new as this program.
+"""Published attacks ("breaks") on enclave hardware. The list is short, and is only updated with Quorate itself.
 
-No report shows whether its machine was attacked in one of these ways. So every result names the breaks of its family,
-and a reader who fears one refuses that family (`deny_list.py`).
+An attestation report cannot show whether its machine was attacked in one of these ways. Each verification result
+therefore lists the attacks on its hardware family, and a user can refuse that family (see `deny_list.py`).
 """
 
 from __future__ import annotations

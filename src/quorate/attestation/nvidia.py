@@ -1,7 +1,7 @@
-"""NVIDIA H100: a request for measurements and its signed answer (SPDM 1.1), and five certificates.
+"""Verifies NVIDIA H100 evidence: a measurement request, its signed response (SPDM 1.1), and five certificates.
 
-This shows that a genuine GPU answered the nonce. What its measurements should be stands in NVIDIA's signed manifests,
-which are not read. The report has room for a nonce only, so a GPU alone cannot vouch for a key or a program.
+This shows that a genuine GPU responded to the nonce. The expected measurements are in NVIDIA's signed manifests, which
+are not checked. The report has room only for a nonce, so a GPU alone cannot attest to a key or a program.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What genuine evidence says, and what its reader demands of it. The demands are the same for every family."""
+"""The content of verified evidence, and the verifier's requirements, which work alike for all hardware families."""
 
 from __future__ import annotations
 
@@ -21,13 +21,16 @@ WEAK_STATUSES = (
     "OutOfDate",
     "OutOfDateConfigurationNeeded",
 )
-"""What Intel may say about firmware that it has not revoked."""
+"""The TCB statuses that Intel gives to firmware that has known weaknesses but is not revoked."""
 
 
 class Measured(msgspec.Struct, frozen=True, kw_only=True):
-    """What accepted evidence says. `root` names the root that vouches for it, and `root_key` is the SHA-256 of its key.
-    `measurement` is the digest of what the enclave was started with. `checked` and `unchecked` are for people.
-    `advisories` names those of the vendor for this firmware, and the known breaks of the family."""
+    """The content of accepted evidence.
+
+    `root` is the name of the trusted root, and `root_key` the SHA-256 of its key. `measurement` is the digest of the
+    code that the enclave started with. `checked` and `unchecked` list the checks made and skipped, for display.
+    `advisories` lists the vendor's advisories for this firmware and the known attacks on the hardware family.
+    """
 
     family: HardwareFamily
     root: str

@@ -1,5 +1,7 @@
-"""Checks the signatures that vendors make: ECDSA over P-256 and P-384, and AMD's RSA-PSS. A key is the DER of a
-SubjectPublicKeyInfo. Each function answers False for a key that it cannot use."""
+"""Verifies vendors' signatures: ECDSA over P-256 and P-384, and AMD's RSA-PSS.
+
+A key is a DER-encoded SubjectPublicKeyInfo. Each check returns False for an unsupported key.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ _FAILURES = (InvalidSignature, UnsupportedAlgorithm, ValueError)
 
 
 def key_of_point(point: bytes) -> bytes:
-    """The key with these two coordinates, on the curve that their length tells."""
+    """Return the DER key for a point's concatenated coordinates. Their length determines the curve."""
     return _KEY_HEADS.get(len(point) * 4, b"") + b"\x04" + point
 
 
@@ -29,7 +31,7 @@ def is_ecdsa_key(key: bytes) -> bool:
 
 
 def ecdsa_fits(key: bytes, signature: bytes, signed: bytes, bits: int) -> bool:
-    """`signature` is DER. `bits` is the size of both curve and hash."""
+    """Return whether a DER-encoded ECDSA signature is valid. `bits` is the size of both the curve and the hash."""
     if key[: -bits // 4] != _KEY_HEADS[bits] + b"\x04":
         return False
     try:
@@ -42,13 +44,16 @@ def ecdsa_fits(key: bytes, signature: bytes, signed: bytes, bits: int) -> bool:
 
 
 def pair_fits(key: bytes, pair: bytes, signed: bytes, bits: int) -> bool:
-    """`pair` is r and then s, each with its highest byte first."""
+    """Return whether a raw ECDSA signature is valid. `pair` is r followed by s, both big-endian."""
     half = len(pair) // 2
     return ecdsa_fits(key, encode_dss_signature(int.from_bytes(pair[:half]), int.from_bytes(pair[half:])), signed, bits)
 
 
 def pss_fits(key: bytes, signature: bytes, signed: bytes) -> bool:
-    """Only for keys like AMD's: 4,096 bits, and the exponent 65,537. Libraries differ in what else they take."""
+    """Return whether an RSA-PSS signature is valid.
+
+    Only keys like AMD's are accepted (4,096 bits, exponent 65,537), because libraries differ on other keys.
+    """
     modulus = key[len(_RSA_HEAD) : -len(_RSA_TAIL)]
     if key != _RSA_HEAD + modulus + _RSA_TAIL or not len(modulus) == len(signature) == _RSA_BYTES or modulus[0] < 0x80:
         return False

@@ -1,7 +1,7 @@
-"""A simulated enclave: the magic `SIMTEE01`, and then a report of AMD's layout, which AMD's verifier checks.
+"""Verifies evidence of a simulated enclave: the magic bytes `SIMTEE01`, followed by a report in AMD's layout.
 
-Only the root differs. Its private key stands in this file, so anybody can make such evidence and it proves nothing.
-It lets the whole path run on a machine without an enclave.
+The AMD verifier is reused with a different root. The seed of the root's private key is in this file, so anybody can
+create such evidence and it proves nothing. It lets all the enclave code run on a machine without an enclave.
 """
 
 from __future__ import annotations

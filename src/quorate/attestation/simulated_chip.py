@@ -1,4 +1,4 @@
-"""Makes the evidence of a simulated enclave. The same arguments give the same bytes (RFC 6979)."""
+"""Creates the evidence of a simulated enclave. Signing is deterministic (RFC 6979)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class NamedKey:
         return cls(name, ec.derive_private_key(secret, ec.SECP384R1()))
 
     def certify(self, subject: NamedKey, span_ms: tuple[int, int], leaf: Mapping[str, bytes] | None = None) -> bytes:
-        """The certificate of an authority, or of a leaf with these extensions."""
+        """Issue a certificate for `subject`: a leaf with the extensions in `leaf`, or an authority if that is None."""
         names = (x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, one.name)]) for one in (self, subject))
         begins, ends = (datetime.fromtimestamp(max(0, time_ms) // 1000, UTC) for time_ms in span_ms)
         builder = x509.CertificateBuilder(next(names), next(names), subject.key.public_key(), 1, begins, ends)

@@ -1,7 +1,7 @@
-"""AMD SEV-SNP: a report of 1,184 bytes (SEV-SNP firmware ABI, ATTESTATION_REPORT), and three certificates.
+"""Verifies AMD SEV-SNP evidence: a 1,184-byte report (ATTESTATION_REPORT in the firmware ABI) and three certificates.
 
-The leaf is a VCEK, which belongs to one chip, or a VLEK, which AMD gives to a cloud. AMD issues a leaf for one version
-of the firmware, so its extensions must agree with the report.
+The leaf certifies either a VCEK, which is the key of one chip, or a VLEK, a key that AMD gives to a cloud provider. AMD
+issues a leaf for one firmware version, so its extensions must match the report.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ def _signer(report: bytes, leaf: VendorCertificate) -> dict[str, str]:
             fix="use a host that shows it, or that has a VLEK",
         )
     named = leaf.extensions.get(der.oid(CHIP_OID), b"")
-    if len(named) in (10, 66):  # newer certificates wrap the id; Turin's has 8 bytes
+    if len(named) in (10, 66):  # newer certificates wrap the id in DER; a Turin chip's id has 8 bytes
         named = der.read(named).content(der.OCTETS)
     if kind != _VCEK or named.ljust(len(chip), b"\0") != chip:
         raise ForeignChain("the certificate is for another chip than the report", fix="get this chip's certificate")

@@ -1,4 +1,4 @@
-"""The enclave of a provider: a process of its own, and the launcher that gets its reports (docs/adr/privacy.md).
+"""A provider's enclave: a separate process, and the launcher that gets its attestation reports (docs/adr/privacy.md).
 
-Unless the provider runs in a measured image, it is SIMULATED, and its operator can read everything.
+Unless the provider runs in a measured image, the enclave is SIMULATED, and its operator can read everything.
 """

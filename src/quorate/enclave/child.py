@@ -1,4 +1,4 @@
-"""The process of an enclave, as its launcher sees it."""
+"""Starts the enclave process, and exchanges messages with it for the launcher."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.frames import ANY_SIZE
 
 START = "import sys; sys.path.insert(0, sys.argv[1]); from quorate.enclave.process import main; main(int(sys.argv[2]))"
-"""It imports Quorate from the folder that was measured."""
+"""The child's startup code. It imports Quorate from the directory that was measured."""
 CLOSE_S = 5.0
 ENDED = "its enclave has ended"
 
 
 async def launch(package: Path, setup: messages.EnclaveSetup) -> EnclaveChild:
-    """Raises OSError."""
+    """Start the enclave process and send it `setup`. Raises OSError."""
     child = ChildProcess((*PYTHON, "-c", START, str(package.parent), str(os.getpid())), frame_bytes_max=ANY_SIZE)
     child.send(setup)
     return EnclaveChild(child)
 
 
 class EnclaveChild:
-    """Implements `Enclave`."""
+    """An `Enclave` that forwards each request to the child process."""
 
     def __init__(self, child: ChildProcess) -> None:
         self.process = child.process
@@ -60,7 +60,7 @@ class EnclaveChild:
                     self._asked[number].set_result(answer)
 
     async def close(self) -> None:
-        """Lets the enclave end its workers. Returns when its process is gone."""
+        """Close the connection, give the enclave time to stop its workers, and wait until its process has exited."""
         self._child.close()
         await self._listening
         await asyncio.to_thread(self._reap)

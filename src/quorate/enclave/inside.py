@@ -1,6 +1,7 @@
-"""The inside of the enclave: it keeps its keys, opens an input, runs the guest in the jail, and seals the outcome.
+"""The code inside the enclave: it holds the keys, decrypts an input, runs the guest in the jail, and seals the result.
 
-It believes nothing that its host says. The wrap binds the job, and the job names every blob by its digest.
+It does not trust its host. The wrapped (encrypted) input key is bound to the job, and the job identifies every blob by
+its digest, so the host cannot substitute any of them.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ from quorate.privacy.tiers import tier_of
 
 
 class Inside:
-    """Implements `Enclave`. All keys follow from one secret that is never stored. So a key takes no memory, however
-    many are asked for, and none outlives this object."""
+    """The `Enclave` that does the work. All keys are derived on demand from one secret that exists only in this object,
+    so keys take no memory however many are requested, and none outlives the object."""
 
     def __init__(self, engine: Engine, slots: int, draw: RandomBytes) -> None:
         self._engine = engine
@@ -38,7 +39,7 @@ class Inside:
             return await self._answer(order)
         except (BadSeal, BadCommitment):
             return messages.NoRun("its enclave cannot open the input; it may have restarted")
-        except Exception as fault:  # the text of a fault could quote the input
+        except Exception as fault:  # the error message could quote the input
             return messages.NoRun(f"{type(fault).__name__} in its enclave")
 
     async def close(self) -> None:
@@ -56,7 +57,7 @@ class Inside:
         return messages.RunSeen(self._arrays.is_running(order.agreement))
 
     def _key(self, agreement: Digest, program: Digest) -> SealKey:
-        """The evidence names the program, so the key must open nothing for another one."""
+        """Derive an agreement's key. It also depends on the program, since the evidence attests only that program."""
         return SealKey(digest("enclave seal key", self._secret, agreement, program))
 
     async def _try_out(self, order: messages.TryOut) -> messages.TriedOut:

@@ -1,7 +1,7 @@
-"""The launcher measures the code, starts the enclave, and gets its reports: from hardware, or from a SIMULATED chip.
+"""The launcher measures the code, starts the enclave, and gets attestation reports from hardware or a SIMULATED chip.
 
 The enclave runs from the first challenge until no agreement can need its keys any more. The code is measured again for
-each report. Once it has changed, the enclave is ended and never started again by this launcher.
+each report. If the code has changed, the launcher stops the enclave and never restarts it.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ from quorate.privacy.enclave_evidence import binding_of
 
 CHANGED = "the code of its enclave has changed"
 ANSWER_S = 60.0
-"""An enclave that takes longer to show a key is ended."""
+"""An enclave that takes longer than this to return a key is stopped."""
 MEASURED_S = 1.0
-"""Challenges within this time share one measurement. Final evidence always gets its own."""
+"""Challenges within this time share one measurement. The code is always measured again for final evidence."""
 PACKAGES = ("blake3", "cachetools", "cbor2", "cryptography", "msgspec", "nacl", "wasmtime")
 BACKDATED_DAYS = 30
-"""Evidence is judged at the start of its job, which may be older than this process."""
+"""Simulated certificates are backdated: evidence is verified as of its job's start, which may precede this process."""
 
 
 def launcher_of(
@@ -46,15 +46,21 @@ def launcher_of(
     note: Path | None = None,
     hardware: TsmReader | None = None,
 ) -> Launcher:
-    """Only setups of about the same size share a trial. The memory of providers differs a little with their start."""
+    """Create a launcher that caches its self-test in a file named after `note` and the size of `setup`.
+
+    The memory limit is rounded to a power of two, because it varies slightly each time a provider starts.
+    """
     if note is not None:
         note = note.with_name(f"{note.name}-{setup.slots}-{setup.memory_bytes_max.bit_length()}")
     return Launcher(partial(child.launch, package, setup), package, now_ms, note, hardware)
 
 
 class Launcher:
-    """`offer` is None until the self-test has passed, and again once the code has changed. `changed` is then called.
-    Launchers with the same `note` share one trial of the enclave. With `hardware`, no report is simulated."""
+    """Starts and stops one enclave, and produces its evidence. With `hardware`, reports are real and not simulated.
+
+    `offer` is None until the self-test has passed. If the code changes, `offer` is reset and `changed` is called.
+    `note` is a file that caches a passed trial run, so launchers that share the file test the enclave only once.
+    """
 
     def __init__(
         self,
@@ -75,7 +81,7 @@ class Launcher:
         self._chip = lru_cache(maxsize=1)(partial(SimulatedChip, os.urandom(32)))
 
     async def self_test(self) -> str:
-        """Tries the enclave out, and verifies evidence of this chip. Returns what failed."""
+        """Run the enclave's trial, and verify evidence from this chip. Return an error message, or "" on success."""
         try:
             self._code = await asyncio.to_thread(measure, self._package)
             key = await (self._try_out_once(self._note) if self._note else self._try_out())
@@ -88,7 +94,7 @@ class Launcher:
         return ""
 
     async def _try_out_once(self, note: Path) -> bytes:
-        """Without a trial there is no key, and a report binds none."""
+        """Run the trial unless `note` records a pass. Return the enclave's key, or b"" if the trial was skipped."""
         tested = selftest_cache.circumstances(PACKAGES, (), self._code)
         async with selftest_cache.turn_at(note):
             if selftest_cache.has_passed(note, tested):
@@ -98,7 +104,7 @@ class Launcher:
             return key
 
     async def _try_out(self) -> bytes:
-        """Starts the enclave, and has it open a secret and run a program. Returns the key that it has shown."""
+        """Start the enclave, have it decrypt a secret and run a program, and return the public key that it used."""
         secret = os.urandom(32)
         try:
             key = await self._key(messages.TRIAL)
@@ -111,7 +117,7 @@ class Launcher:
         return key
 
     async def answer(self, member: NodeId, asked: EnclaveChallenge) -> MemberEvidence:
-        """Call it for one challenge at a time. Raises WorldError or OSError."""
+        """Return the evidence for a challenge. Calls must not overlap. Raises WorldError or OSError."""
         self._needed_until_ms = max(self._needed_until_ms, asked.until_ms)
         if self.enclave is None or asyncio.get_running_loop().time() >= self._measured_s + MEASURED_S:
             await self._require_same_code()
@@ -120,13 +126,13 @@ class Launcher:
         return MemberEvidence(asked.agreement, member, asked.nonce, None, key, report)
 
     async def vouch(self, order: messages.RunSealed, program: Digest, body: ClaimBody, key: bytes) -> MemberEvidence:
-        """The final evidence of a run. Raises WorldError."""
+        """Return the final evidence for a finished run. Raises WorldError."""
         await self._require_same_code()
         report = await self._report(binding_of(order.agreement, order.member, body, key, program))
         return MemberEvidence(order.agreement, order.member, b"", body, key, report)
 
     async def ask(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
-        """Raises WorldError if the enclave does not run. Its keys are gone then."""
+        """Send a request to the enclave. Raise WorldError if it is not running, in which case its keys are lost."""
         enclave = self.enclave
         try:
             if enclave is None:

@@ -1,1 +1,1 @@
-"""Intel TDX and SGX: `quotes` reads a quote, `collateral` judges its firmware, and `verifier` does both."""
+"""Intel TDX and SGX: `quotes` parses a quote, `collateral` assesses its firmware, and `verifier` combines both."""

@@ -1,5 +1,8 @@
-"""Judges a chip by what Intel says at present: two lists of revocations, this model's levels of firmware (TCB info,
-version 3), and the identity of the quoting enclave (version 2). The file has the JSON form that `dcap-qvl` writes."""
+"""Checks a chip against Intel's current *collateral*, which is given in the JSON format that `dcap-qvl` writes.
+
+Collateral consists of two revocation lists, the firmware levels of the chip model (TCB info, version 3), and the
+identity of the quoting enclave (version 2).
+"""
 
 from __future__ import annotations
 
@@ -59,7 +62,7 @@ class _LeastVersion(msgspec.Struct):
 
 
 class TcbLevel(msgspec.Struct, rename="camel", kw_only=True):
-    """What Intel says about firmware of one level."""
+    """Intel's status and advisories for one firmware level."""
 
     tcb_status: str
     advisories: list[str] = msgspec.field(default_factory=list, name="advisoryIDs")
@@ -111,7 +114,7 @@ Level = TypeVar("Level", bound=TcbLevel)
 
 
 class IntelChip(NamedTuple):
-    """What the chip's certificate says: its model (FMSPC), and the versions of its firmware."""
+    """The model (FMSPC) and firmware versions of a chip, as read from its certificate."""
 
     model: bytes
     pce_id: bytes
@@ -136,7 +139,7 @@ class IntelChip(NamedTuple):
 def levels_of(
     collateral: bytes, chain: VendorChain, quoting: SgxReport, domain: TdxReport | None, now_ms: int, roots: Roots
 ) -> list[TcbLevel]:
-    """The levels of the platform, of the TDX module if it has levels, and of the quoting enclave."""
+    """Verify the collateral, and return the TCB levels of the platform, TDX module (if any) and quoting enclave."""
     given, chip = _decoded(collateral, _Collateral), IntelChip.of(chain.leaf)
     signers = [
         _signer(given.tcb_info, given.tcb_info_signature, given.tcb_info_issuer_chain, roots),
@@ -194,7 +197,7 @@ def _signer(text: str, signature: str, certificates: str, roots: Roots) -> Vendo
 
 
 def _first(part: str, met: Iterable[Level]) -> Level:
-    """Intel lists the newest level first."""
+    """Return the first of the levels that `part` meets. It is the newest, because Intel lists the newest first."""
     for level in met:
         return level
     raise OldFirmware(f"the {part} is older than every level that Intel lists", fix="update the firmware")
@@ -205,7 +208,7 @@ def _meets(least: _Least, chip: IntelChip, domain: TdxReport | None) -> bool:
         return False
     if domain is None:
         return True
-    first = 2 if domain.versions[1] else 0  # a module with a major version has levels of its own
+    first = 2 if domain.versions[1] else 0  # a module with a major version is checked in `_module_levels` instead
     return least.tdxtcbcomponents is not None and _at_least(domain.versions[first:], least.tdxtcbcomponents[first:])
 
 

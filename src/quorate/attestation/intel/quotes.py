@@ -1,7 +1,7 @@
-"""Reads a quote of version 3, 4 or 5 (Intel's DCAP quote library), and checks its signatures.
+"""Parses a quote of version 3, 4 or 5 (Intel's DCAP quote library), and checks its signatures.
 
-The chip's key (PCK) signs the report of Intel's quoting enclave. That report names an attestation key, which signs the
-report of the enclave itself.
+The chip's key (PCK) signs the report of Intel's quoting enclave. That report contains the hash of an attestation key,
+which signs the report of the enclave itself.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ _VENDOR, _INTEL = slice(12, 28), bytes.fromhex("939a7233f79c4ca9940a0db3957f0607
 _ECDSA_P256, _PCK_CHAIN, _QUOTING_REPORT = 2, 5, 6
 _KINDS: dict[int, HardwareFamily] = {0: "intel-sgx", 0x81: "intel-tdx"}
 _BODIES = {"intel-sgx": {1: SGX_BYTES}, "intel-tdx": {2: TDX_BYTES, 3: 648, 4: 885}}
-"""The sizes of the bodies of version 5, by their type."""
+"""The body sizes in a version 5 quote, by hardware family and body type."""
 
 
 @dataclass(frozen=True)
 class SgxReport:
-    """The report of an SGX enclave. The quoting enclave is one, also under TDX."""
+    """The report of an SGX enclave. Intel's quoting enclave is an SGX enclave even under TDX."""
 
     misc: bytes
     attributes: bytes
@@ -44,9 +44,12 @@ class SgxReport:
 
 @dataclass(frozen=True)
 class TdxReport:
-    """The report of a trust domain. `registers` are MRTD and the four RTMRs. `helper` is the digest of the service
-    domains that may read this one. `versions` are those at its start; newer reports also have `current_versions`, since
-    the host can replace the TDX module under a running domain."""
+    """The report of a TDX trust domain.
+
+    `registers` holds MRTD and the four RTMRs. `helper` is the digest of the service domains that may read this domain.
+    `versions` holds the security versions at the domain's start. Newer reports also have `current_versions`, because
+    the host can replace the TDX module while the domain runs.
+    """
 
     versions: bytes
     module_signer: bytes
@@ -123,7 +126,7 @@ def quote_of(data: bytes, family: HardwareFamily) -> IntelQuote:
     if version > 3:
         _expect(proof, _QUOTING_REPORT)
         outer, proof = proof, _last(proof)
-        # The length of the proof is not signed, so it must not reach into the zeros that may follow a quote.
+        # The length field of the signature data is not signed. Reject one that covers the zero padding after a quote.
         if len(signed) + 4 + outer.at != whole.at:
             raise MalformedEvidence(
                 "the length fields in the attestation quote are inconsistent", fix="get the quote again"

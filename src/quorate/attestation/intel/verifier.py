@@ -1,4 +1,4 @@
-"""Verifies a quote of Intel TDX or SGX. It needs collateral, because only that says whether the chip is revoked."""
+"""Verifies an Intel TDX or SGX quote. Intel's collateral is required, since only it shows if a chip is revoked."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ UP_TO_DATE = "UpToDate"
 TDX_DEBUG_BITS, TDX_NO_HOST_FAULTS_BIT, TDX_MIGRATION_BIT, SGX_DEBUG_BIT = 0xFF, 1 << 28, 1 << 29, 2
 TDX_SERVICE_BIT = 1 << 17
 TDX_RESERVED_BITS = sum(1 << bit for bit in (*range(8, 16), *range(23, 27), *range(32, 62)))
-"""A later module may give them a meaning that weakens the domain."""
+"""These bits are refused, because a later TDX module may give them a meaning that weakens the domain."""
 _REGISTERS = ("mrtd", "rtmr0", "rtmr1", "rtmr2", "rtmr3")
 
 
