@@ -99,12 +99,12 @@ def unwrapped(data: bytes) -> list[bytes]:
 
 
 def certificate_of(data: bytes) -> VendorCertificate:
-    body, algorithm, signature = _envelope(data)
+    body, algorithm, signature = _parse_envelope(data)
     version, serial, inner, issuer, validity, subject, key, *rest = body.items(7, 8)
     if version.whole != _VERSION_3 or inner.whole != algorithm.whole:
         raise der.unreadable()
     begins, ends = validity.items(2, 2)
-    extensions = _extensions(rest[0].items(1, 1, _EXTENSIONS_TAG)[0]) if rest else {}
+    extensions = _parse_extensions(rest[0].items(1, 1, _EXTENSIONS_TAG)[0]) if rest else {}
     constraints = der.read(extensions[_CONSTRAINTS]).items() if _CONSTRAINTS in extensions else []
     return VendorCertificate(
         signed=body.whole,
@@ -127,14 +127,14 @@ def chain_of(certificates: Iterable[bytes], roots: Roots, length: int) -> Vendor
     A vendor's chains have a fixed `length`, so an authority cannot appear at a deeper level than the vendor intended.
     """
     pool = [certificate_of(data) for data in dict.fromkeys(certificates)]
-    links = [one for one in pool if not one.is_authority]
+    links = [cert for cert in pool if not cert.is_authority]
     if len(links) != 1:
         raise MissingCollateral(
             "certificates of several chips are given" if links else "the certificate of the chip is missing",
             fix="pass the chip's certificate and those of its vendor (--certificates, for each file)",
         )
     while len(links) < length:
-        links.append(_issuer_of(links[-1], pool))
+        links.append(_find_issuer(links[-1], pool))
     name = roots.get(fingerprint(links[-1].key))
     if name is None or not links[-1].is_from(links[-1]) or links[-2].key == links[-1].key:
         raise ForeignChain(
@@ -147,7 +147,7 @@ def chain_of(certificates: Iterable[bytes], roots: Roots, length: int) -> Vendor
 
 def check_revocations(data: bytes, issuer: VendorCertificate, issued: Sequence[VendorCertificate], now_ms: int) -> None:
     """Raise unless `data` is the current revocation list of `issuer` and revokes none of `issued`."""
-    body, algorithm, signature = _envelope(data)
+    body, algorithm, signature = _parse_envelope(data)
     _, inner, name, begins, ends, *rest = body.items(5, 7)
     if inner.whole != algorithm.whole:
         raise der.unreadable()
@@ -159,7 +159,7 @@ def check_revocations(data: bytes, issuer: VendorCertificate, issued: Sequence[V
             fix="get the revocation list of this chip's authority",
         )
     entries = rest[0].items() if rest and rest[0].tag == der.SEQUENCE else []
-    if {entry.items(2, 3)[0].content(der.INTEGER) for entry in entries} & {one.serial for one in issued}:
+    if {entry.items(2, 3)[0].content(der.INTEGER) for entry in entries} & {cert.serial for cert in issued}:
         raise RevokedEvidence("the vendor has revoked a certificate of this evidence", fix="use another machine")
     check_fresh("a list of revocations", listing.begins_ms, listing.ends_ms, now_ms)
 
@@ -173,26 +173,26 @@ def check_fresh(what: str, begins_ms: int, ends_ms: int, now_ms: int) -> None:
         )
 
 
-def _issuer_of(link: VendorCertificate, pool: Sequence[VendorCertificate]) -> VendorCertificate:
-    named = [one for one in pool if one.is_authority and one.subject == link.issuer]
+def _find_issuer(link: VendorCertificate, pool: Sequence[VendorCertificate]) -> VendorCertificate:
+    named = [cert for cert in pool if cert.is_authority and cert.subject == link.issuer]
     if not named:
         raise ForeignChain(
             "the issuer of a certificate is not among the certificates",
             fix="pass the whole chain of this chip, up to the vendor's root (--certificates)",
         )
-    if issuer := next((one for one in named if link.is_from(one)), None):
+    if issuer := next((cert for cert in named if link.is_from(cert)), None):
         return issuer
     raise ForeignChain("a certificate is not signed by the issuer that it names", fix="get it from the vendor again")
 
 
-def _envelope(data: bytes) -> tuple[der.DerItem, der.DerItem, bytes]:
+def _parse_envelope(data: bytes) -> tuple[der.DerItem, der.DerItem, bytes]:
     body, algorithm, signature = der.read(data).items(3, 3)
     if not signature.content(der.BITS).startswith(b"\0"):
         raise der.unreadable()
     return body, algorithm, signature.body[1:]
 
 
-def _extensions(listed: der.DerItem) -> dict[bytes, bytes]:
+def _parse_extensions(listed: der.DerItem) -> dict[bytes, bytes]:
     found: dict[bytes, bytes] = {}
     for extension in listed.items():
         name, *critical, value = extension.items(2, 3)

@@ -31,15 +31,15 @@ def tightened(policy: EvidencePolicy, text: bytes) -> EvidencePolicy:
     """Return `policy` with the file's rules added. Rules can only make it stricter. An invalid rule is an error."""
     try:
         rules = msgspec.convert(tomllib.loads(text.decode()), _Rules)
-    except (ValueError, RecursionError) as fault:
-        raise InvalidField(str(fault), field=RULES_FILE, fix="correct the file") from None
+    except (ValueError, RecursionError) as error:
+        raise InvalidField(str(error), field=RULES_FILE, fix="correct the file") from None
     refused = dict(policy.refused)
     for name in rules.refuse:
         refused |= _refused_by(name)
     firmware = {family: dict(parts) for family, parts in policy.firmware_min.items()}
     for family, parts in rules.firmware.items():
         known = firmware.setdefault(family, {})
-        known |= {part: max(least, known.get(part, 0)) for part, least in parts.items()}
+        known |= {part: max(version, known.get(part, 0)) for part, version in parts.items()}
     return dataclasses.replace(policy, refused=refused, firmware_min=firmware)
 
 

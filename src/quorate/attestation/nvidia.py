@@ -34,8 +34,8 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
     request = report.take(4)
     nonce = report.take(32)
     _slot = report.take(1)
-    answer = report.take(4)
-    if request != REQUEST or not answer.startswith(ANSWER):
+    response = report.take(4)
+    if request != REQUEST or not response.startswith(ANSWER):
         raise MalformedEvidence(
             "the evidence is not the attestation report of a GPU", limit="all measurements, in SPDM 1.1"
         )
@@ -54,7 +54,7 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
             fix="get report and certificates again",
         )
     chain.check_dates(now_ms)
-    fields = _fields(opaque)
+    fields = _parse_fields(opaque)
     firmware = fields.get(FIRMWARE_ID, b"")
     if len(firmware) != 48 or not chain.leaf.extensions.get(der.oid(FIRMWARE_OID), b"").endswith(firmware):
         raise ForeignChain("the certificate is for other firmware than the report", fix="get the current certificates")
@@ -77,7 +77,7 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
     return policy.accept(found)
 
 
-def _fields(opaque: bytes) -> dict[int, bytes]:
+def _parse_fields(opaque: bytes) -> dict[int, bytes]:
     cursor, fields = ReportCursor(opaque), {}
     while cursor.has_more:
         kind = cursor.number(2)

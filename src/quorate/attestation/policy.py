@@ -136,7 +136,7 @@ class EvidencePolicy:
         )
 
     def _check_firmware(self, found: Measured) -> None:
-        for part, least in self.firmware_min.get(found.family, {}).items():
+        for part, minimum in self.firmware_min.get(found.family, {}).items():
             if part not in found.firmware:
                 parts = ", ".join(found.firmware) or "none"
                 raise OldFirmware(
@@ -145,9 +145,9 @@ class EvidencePolicy:
                     limit=parts,
                     fix="specify one of the listed parts",
                 )
-            if found.firmware[part] < least:
+            if found.firmware[part] < minimum:
                 raise OldFirmware(
                     f"the firmware part {part} has version {found.firmware[part]}, which is too old",
-                    limit=f"at least {least}",
+                    limit=f"at least {minimum}",
                     fix="update the firmware",
                 )

@@ -55,7 +55,7 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
     _check_signature(report, chain.leaf)
     places = TURIN_PLACES if chain.root_name == TURIN else PLACES
     firmware = {part: report[FIRMWARE][at] for part, at in places.items()}
-    signer = _signer(report, chain.leaf)
+    signer = _identify_signer(report, chain.leaf)
     _check_firmware(firmware, chain.leaf)
     chain.check_dates(now_ms)
     if evidence.collateral:
@@ -95,7 +95,7 @@ def _check_signature(report: bytes, leaf: VendorCertificate) -> None:
         raise MalformedEvidence("the report is of an unknown version", limit="versions 2 to 5", fix="update Quorate")
 
 
-def _signer(report: bytes, leaf: VendorCertificate) -> dict[str, str]:
+def _identify_signer(report: bytes, leaf: VendorCertificate) -> dict[str, str]:
     kind, chip = report[KEY_FLAGS] >> 2 & 7, report[CHIP_ID]
     if kind == _VLEK and (cloud := leaf.extensions.get(der.oid(CLOUD_OID))):
         return {"key": "VLEK", "cloud": der.read(cloud).body.decode("ascii", "replace")}

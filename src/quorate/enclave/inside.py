@@ -39,8 +39,8 @@ class Inside:
             return await self._answer(order)
         except (BadSeal, BadCommitment):
             return messages.NoRun("its enclave cannot open the input; it may have restarted")
-        except Exception as fault:  # the error message could quote the input
-            return messages.NoRun(f"{type(fault).__name__} in its enclave")
+        except Exception as error:  # the error message could quote the input
+            return messages.NoRun(f"{type(error).__name__} in its enclave")
 
     async def close(self) -> None:
         await self._engine.close()

@@ -88,8 +88,8 @@ class Launcher:
             binding = ReportBinding(os.urandom(32), key, messages.TRIAL.program)
             policy = EvidencePolicy(allow=frozenset(() if self._hardware else {SIM_ENCLAVE}), binding=binding)
             found = verify(await self._report(binding), policy, self._now_ms())
-        except (QuorateError, OSError) as fault:
-            return str(fault) or type(fault).__name__
+        except (QuorateError, OSError) as error:
+            return str(error) or type(error).__name__
         self.offer = EnclaveOffer(found.family, Digest(bytes.fromhex(found.root_key)), found.measurement)
         return ""
 

@@ -51,13 +51,13 @@ class _Component(msgspec.Struct):
 _Components = Annotated[list[_Component], msgspec.Meta(min_length=16, max_length=16)]
 
 
-class _Least(msgspec.Struct):
+class _MinimumTcb(msgspec.Struct):
     sgxtcbcomponents: _Components
     pcesvn: int
     tdxtcbcomponents: _Components | None = None
 
 
-class _LeastVersion(msgspec.Struct):
+class _MinimumVersion(msgspec.Struct):
     isvsvn: int
 
 
@@ -69,11 +69,11 @@ class TcbLevel(msgspec.Struct, rename="camel", kw_only=True):
 
 
 class _PlatformLevel(TcbLevel):
-    tcb: _Least
+    tcb: _MinimumTcb
 
 
 class _VersionLevel(TcbLevel):
-    tcb: _LeastVersion
+    tcb: _MinimumVersion
 
 
 class _Module(msgspec.Struct, rename="camel"):
@@ -140,13 +140,13 @@ def levels_of(
     collateral: bytes, chain: VendorChain, quoting: SgxReport, domain: TdxReport | None, now_ms: int, roots: Roots
 ) -> list[TcbLevel]:
     """Verify the collateral, and return the TCB levels of the platform, TDX module (if any) and quoting enclave."""
-    given, chip = _decoded(collateral, _Collateral), IntelChip.of(chain.leaf)
+    given, chip = _decode_json(collateral, _Collateral), IntelChip.of(chain.leaf)
     signers = [
-        _signer(given.tcb_info, given.tcb_info_signature, given.tcb_info_issuer_chain, roots),
-        _signer(given.qe_identity, given.qe_identity_signature, given.qe_identity_issuer_chain, roots),
+        _verify_signer(given.tcb_info, given.tcb_info_signature, given.tcb_info_issuer_chain, roots),
+        _verify_signer(given.qe_identity, given.qe_identity_signature, given.qe_identity_issuer_chain, roots),
     ]
-    info = _decoded(given.tcb_info.encode(), _TcbInfo)
-    identity = _decoded(given.qe_identity.encode(), _Quoting)
+    info = _decode_json(given.tcb_info.encode(), _TcbInfo)
+    identity = _decode_json(given.qe_identity.encode(), _Quoting)
     kinds = ("TDX", "TD_QE") if domain else ("SGX", "QE")
     if ((info.id, identity.id), bytes.fromhex(info.fmspc), bytes.fromhex(info.pce_id)) != (kinds, *chip[:2]):
         fix = f"get the {kinds[0]} collateral of the FMSPC {chip.model.hex()}"
@@ -158,8 +158,10 @@ def levels_of(
             "the collateral is of an unknown version (collateral is Intel's signed data for verifying an attestation)",
             fix="get it from version 4 of Intel's API",
         )
-    for what, said in (("the TCB info", info), ("the identity of the quoting enclave", identity)):
-        check_fresh(what, int(said.issue_date.timestamp()) * 1000, int(said.next_update.timestamp()) * 1000, now_ms)
+    for what, statement in (("the TCB info", info), ("the identity of the quoting enclave", identity)):
+        check_fresh(
+            what, int(statement.issue_date.timestamp()) * 1000, int(statement.next_update.timestamp()) * 1000, now_ms
+        )
     for signer in signers:
         signer.check_dates(now_ms)
     below_root = [chain.links[1], *(signer.leaf for signer in signers)]
@@ -172,22 +174,22 @@ def levels_of(
 
 
 def _platform_levels(info: _TcbInfo, chip: IntelChip, domain: TdxReport | None) -> list[TcbLevel]:
-    platform = _first("platform", (level for level in info.tcb_levels if _meets(level.tcb, chip, domain)))
+    platform = _pick_level("platform", (level for level in info.tcb_levels if _meets(level.tcb, chip, domain)))
     return [platform, *(_module_levels(info, domain) if domain else ())]
 
 
-def _decoded(data: bytes, kind: type[T]) -> T:
+def _decode_json(data: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
-    except (msgspec.MsgspecError, UnicodeError, RecursionError) as fault:
-        raise MalformedEvidence(f"the collateral cannot be read: {fault}", fix="get it from Intel again") from None
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise MalformedEvidence(f"the collateral cannot be read: {error}", fix="get it from Intel again") from None
 
 
 def _by_oid(listed: der.DerItem) -> dict[bytes, der.DerItem]:
     return {name.content(der.OID): value for name, value in (pair.items(2, 2) for pair in listed.items())}
 
 
-def _signer(text: str, signature: str, certificates: str, roots: Roots) -> VendorChain:
+def _verify_signer(text: str, signature: str, certificates: str, roots: Roots) -> VendorChain:
     chain = chain_of(unwrapped(certificates.encode())[:CERTIFICATES_MAX], roots, 2)
     if not pair_fits(chain.leaf.key, bytes.fromhex(signature), text.encode(), 256):
         raise AlteredEvidence(
@@ -196,24 +198,24 @@ def _signer(text: str, signature: str, certificates: str, roots: Roots) -> Vendo
     return chain
 
 
-def _first(part: str, met: Iterable[Level]) -> Level:
+def _pick_level(part: str, met: Iterable[Level]) -> Level:
     """Return the first of the levels that `part` meets. It is the newest, because Intel lists the newest first."""
     for level in met:
         return level
     raise OldFirmware(f"the {part} is older than every level that Intel lists", fix="update the firmware")
 
 
-def _meets(least: _Least, chip: IntelChip, domain: TdxReport | None) -> bool:
-    if chip.pce_version < least.pcesvn or not _at_least(chip.components, least.sgxtcbcomponents):
+def _meets(minimum: _MinimumTcb, chip: IntelChip, domain: TdxReport | None) -> bool:
+    if chip.pce_version < minimum.pcesvn or not _at_least(chip.components, minimum.sgxtcbcomponents):
         return False
     if domain is None:
         return True
     first = 2 if domain.versions[1] else 0  # a module with a major version is checked in `_module_levels` instead
-    return least.tdxtcbcomponents is not None and _at_least(domain.versions[first:], least.tdxtcbcomponents[first:])
+    return minimum.tdxtcbcomponents is not None and _at_least(domain.versions[first:], minimum.tdxtcbcomponents[first:])
 
 
-def _at_least(versions: Sequence[int], least: Sequence[_Component]) -> bool:
-    return all(version >= component.svn for version, component in zip(versions, least, strict=True))
+def _at_least(versions: Sequence[int], minimum: Sequence[_Component]) -> bool:
+    return all(version >= component.svn for version, component in zip(versions, minimum, strict=True))
 
 
 def _masked(value: bytes, mask: str) -> bytes:
@@ -230,7 +232,11 @@ def _module_levels(info: _TcbInfo, domain: TdxReport) -> list[TcbLevel]:
         or _masked(domain.module_attributes, module.attributes_mask) != bytes.fromhex(module.attributes)
     ):
         raise ForeignChain("the TDX module is not one that Intel lists", fix="use another machine")
-    return [_first("TDX module", (level for level in module.tcb_levels if minor >= level.tcb.isvsvn))] if major else []
+    return (
+        [_pick_level("TDX module", (level for level in module.tcb_levels if minor >= level.tcb.isvsvn))]
+        if major
+        else []
+    )
 
 
 def _quoting_level(identity: _Quoting, quoting: SgxReport) -> TcbLevel:
@@ -240,4 +246,6 @@ def _quoting_level(identity: _Quoting, quoting: SgxReport) -> TcbLevel:
         or _masked(quoting.attributes, identity.attributes_mask) != bytes.fromhex(identity.attributes)
     ):
         raise ForeignChain("the quote was not made by Intel's quoting enclave", fix="use another machine")
-    return _first("quoting enclave", (level for level in identity.tcb_levels if quoting.version >= level.tcb.isvsvn))
+    return _pick_level(
+        "quoting enclave", (level for level in identity.tcb_levels if quoting.version >= level.tcb.isvsvn)
+    )

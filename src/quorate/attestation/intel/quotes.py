@@ -121,11 +121,11 @@ def quote_of(data: bytes, family: HardwareFamily) -> IntelQuote:
     else:
         size = SGX_BYTES if family == "intel-sgx" else TDX_BYTES
     body, signed = whole.take(size), data[: whole.at]
-    proof = _last(whole)
+    proof = _read_last_field(whole)
     signature, key = proof.take(64), proof.take(64)
     if version > 3:
         _expect(proof, _QUOTING_REPORT)
-        outer, proof = proof, _last(proof)
+        outer, proof = proof, _read_last_field(proof)
         # The length field of the signature data is not signed. Reject one that covers the zero padding after a quote.
         if len(signed) + 4 + outer.at != whole.at:
             raise MalformedEvidence(
@@ -140,7 +140,7 @@ def quote_of(data: bytes, family: HardwareFamily) -> IntelQuote:
     return IntelQuote(signed, body, signature, key, quoting, quoting_signature, authentication, certificates)
 
 
-def _last(outer: ReportCursor) -> ReportCursor:
+def _read_last_field(outer: ReportCursor) -> ReportCursor:
     inner = ReportCursor(outer.sized(4))
     outer.finish()
     return inner

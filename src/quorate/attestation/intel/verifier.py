@@ -57,7 +57,7 @@ def verify(evidence: Attestation, policy: EvidencePolicy, now_ms: int, roots: Ro
         report_data=report_data,
         debug=debug,
         firmware=firmware,
-        facts={"status": _status(levels, advisories, policy), "fmspc": chip.model.hex(), **facts},
+        facts={"status": _check_status(levels, advisories, policy), "fmspc": chip.model.hex(), **facts},
         checked=("signature", "chain", "dates", "revocations", "Intel's levels of firmware"),
         advisories=advisories,
     )
@@ -77,7 +77,7 @@ def _check_settings(domain: TdxReport) -> None:
         raise UnsafeEnclave(f"the enclave has attributes of unknown meaning: {unknown:#x}", fix=fix)
 
 
-def _status(levels: list[TcbLevel], advisories: tuple[str, ...], policy: EvidencePolicy) -> str:
+def _check_status(levels: list[TcbLevel], advisories: tuple[str, ...], policy: EvidencePolicy) -> str:
     weak = list(dict.fromkeys(level.tcb_status for level in levels if level.tcb_status != UP_TO_DATE))
     if unknown := [status for status in weak if status not in WEAK_STATUSES]:
         raise RevokedEvidence(f"Intel calls this firmware {unknown[0]}", fix="update the firmware")
