@@ -1,17 +1,14 @@
-"""The ledger is a pure state machine: `apply(state, transaction, block, verify) -> Applied`. It has no clock, no
-randomness and no disk.
+"""Applies a transaction to the ledger, a pure state machine without clock, randomness or disk.
 
 A transaction is applied completely or not at all: its rule returns a new state, or refuses with a status. If the same
-signer repeats a transaction, it gets the first answer and nothing changes, except after an answer in `NOT_YET`.
-Refusals cost nothing, so the ledger remembers only a few of each account in an hour (`rate_limits.REFUSALS`), and none
-of an unregistered signer. Beyond that, it examines the same bytes again.
+signer repeats a transaction, it gets the first response and nothing changes, unless that status was in `NOT_YET`.
+Refusals cost no fee, so the ledger records only a few per account and hour (`rate_limits.REFUSALS`), and none for an
+unregistered signer. A transaction whose refusal was not recorded is evaluated again if it is repeated.
 
-`verify` checks quoted signatures. It is a parameter, because a
-replay can trust signatures that were verified before.
+`verify` checks quoted signatures. It is a parameter, because a replay can trust signatures that were verified before.
 
-Rules decode values by the protocol in force. So a release that understands more still refuses what an earlier one
-refused, and replays its blocks. No block has a transaction that such a release could not read, until an upgrade has
-succeeded.
+Rules decode values with the protocol version in force. So a newer release still refuses what an earlier one refused,
+and can replay its blocks. Until an upgrade succeeds, no block contains a transaction that the earlier one cannot read.
 """
 
 from __future__ import annotations
@@ -66,17 +63,15 @@ class Applied(NamedTuple):
 
 
 class Begun(NamedTuple):
-    """What happens at the start of a block: the draws that waited for its entropy. `late` has the events with the
-    transactions of the last block that they answer."""
+    """The result of the start of a block, when the draws that waited for its entropy run. `late` pairs each event with
+    the transactions of the previous block that it responds to."""
 
     applied: Applied
     late: tuple[cohort_draw.Late, ...]
 
 
 def begin_block(state: State, block: BlockContext) -> Begun | None:
-    """Run the random draws of providers and the validator penalties that are due at the start of `block`. Return the
-    new state with the events, or None if nothing is due.
-    """
+    """Run the provider draws and validator penalties that are due at the start of `block`. Return None if none is."""
     if not state.awaits_block and not block.offenders:
         return None
     now = distribute_rewards(advance_state(state, height=block.height, time_ms=block.time_ms))
@@ -138,11 +133,7 @@ def apply(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify
 
 
 def _run_rule(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify) -> Done:
-    """Check a transaction's protocol version, network and signer, then run the ledger's rule for its type. Raise
-    Refusal if it is rejected.
-
-    `verify` checks the signatures of statements that it quotes. Return the new ledger state and the events to log.
-    """
+    """Check a transaction's protocol version, network and signer, then run the rule for its type. Raises Refusal."""
     value = tx.value
     if (needed := protocol_of(value)) > state.protocol:
         raise Refusal(Status.NOT_IN_FORCE, f"protocol {needed}")
@@ -163,10 +154,8 @@ def _run_rule(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Ve
 def _respond_without_recording(state: State, key: bytes, refusal: Refusal) -> Applied:
     """Return the response to a refused transaction, leaving the state unchanged.
 
-    If this same transaction opened or closed the escrow, it gets its first response again. Otherwise it gets the
-    refusal, which may quote the event that did.
-
-    `key` is the signer's id followed by the transaction's id.
+    If this same transaction opened or settled the escrow, it gets its first response again. Otherwise it gets the
+    refusal, which may quote the event that opened or settled it. `key` is the signer's id plus the transaction's id.
     """
     event: Value | None = None
     told: Told | None = None
@@ -190,12 +179,8 @@ def _respond_without_recording(state: State, key: bytes, refusal: Refusal) -> Ap
 
 
 def _get_refutation_event(state: State, told: Told, refusal: Refusal) -> tuple[bytes, ...]:
-    """Return the encoded event that says a jury overturned a job's result, for repeating it with the jury's settlement,
-    or an empty tuple.
-
-    `told` has the log index of that settlement. `refusal` rejects a transaction because the jury's job is already
-    settled.
-    """
+    """Return the encoded event that a jury overturned a result, if it directly follows the settlement of the jury's job
+    in the log. `record` has the log index of that settlement, which a repeated response quotes with the event."""
     dispute = refusal.escrow.dispute if isinstance(refusal, escrow_close.AlreadySettled) else None
     case = state.cases.get(dispute.job) if dispute else None
     return (case.refuted.event,) if case and case.refuted and case.refuted.place == told.place + 1 else ()
@@ -204,10 +189,10 @@ def _get_refutation_event(state: State, told: Told, refusal: Refusal) -> tuple[b
 def _record_response(
     state: State, tx: AuthenticatedTx, status: Status, detail: str, said: tuple[Value, ...]
 ) -> Applied:
-    """Remember the response to `tx` for retries, add it to the ledger's running digest, and return it with the new
-    state. `said` has the events that `tx` caused, and `detail` explains a refusal.
+    """Store the response to `tx` for retries, add it to the ledger's running digest, and return it with the new state.
 
-    The digest covers only unsigned bodies, so that a replay needs no signatures (R10).
+    `emitted` has the events that `tx` caused, and `detail` explains a refusal. The digest covers only unsigned bodies,
+    so that a replay needs no signatures (R10).
     """
     events = tuple(encode(event) for event in said)
     place = state.events
@@ -226,10 +211,10 @@ def _encode_height_and_time(state: State) -> bytes:
 
 
 def _store_response(state: State, key: bytes, answer: Answered, said: tuple[Value, ...]) -> State:
-    """Return the state with the response `answer` remembered, so that a retried transaction gets it again.
+    """Return the state with the response `answer` stored, so that a retried transaction gets it again.
 
-    `key` is the signer's id followed by the transaction's id. `said` has the events; if they open or settle a job's
-    escrow, the response is kept with that escrow.
+    `key` is the signer's id followed by the transaction's id. If the events in `emitted` open or settle a job's escrow,
+    the response is kept with that escrow.
     """
     match said:
         case (EscrowOpened() as opened,):

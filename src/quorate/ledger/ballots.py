@@ -1,10 +1,11 @@
-"""Sorts and checks the evidence of an agreement: who was asked, who committed, how rounds were closed, and who opened
-(protocol messages 5 to 9).
+"""Sorts and checks the evidence of a job: assignments, commitments, round closings and openings (messages 5 to 9 of the
+protocol). A *commitment* is the hash of a member's claim about its result, and an *opening* reveals that claim.
 
 `gather_ballots` takes the signed statements and openings that one party posted. It returns `Ballots`, or refuses with
 the first status that applies. It first checks each statement alone (agreement, round, signer, drawn member). Then it
 checks them together: one round per member, one closing per round, commitments as listed, openings that match. It checks
 the signatures last, because they cost most.
+
 `merge_ballots` adds the evidence that another party posted before.
 """
 
@@ -47,9 +48,12 @@ OF_MEMBERS = (Commit, CancelAck)
 
 
 class JudgedTerms(msgspec.Struct, frozen=True):
-    """An agreement with everything needed to judge it. `members` are those that may be asked, in draw order. `prices`
-    are the prices of their offers. The ledger has itself checked the claims whose commitments are `proved`, and a
-    claim of each of the `refuted`. A member can sign many claims, so its name alone proves none."""
+    """An agreement with everything needed to judge it.
+
+    `members` are the providers that may be assigned, in draw order, and `prices` are from their offers. `proved` has
+    the commitments of claims that the ledger itself has verified, and `refuted` the members with a claim that it has
+    disproved. `proved` does not name members, because a member can sign many claims.
+    """
 
     agreement: Agreement
     agreement_id: Digest
@@ -68,11 +72,9 @@ def build_terms(
     beacon: bytes,
     meter: Meter,
 ) -> JudgedTerms:
-    """Draw the providers of a job, and return them with the agreement and prices by which their work is judged and
-    paid.
+    """Draw the providers of a job, and return them with the terms by which their work is judged and paid.
 
-    `roster` lists the candidates, and `prices` their prices. `beacon` is the ledger's random value for the draw.
-    `meter` says how the job's usage is billed.
+    `roster` lists the candidates, `beacon` is the random value for the draw, and `meter` defines how usage is billed.
     """
     order = agreed_order(roster, agreement, draw_seed(agreement_id, beacon))
     members = wrapped_members(
@@ -88,9 +90,11 @@ def build_terms(
 
 
 class Seat(msgspec.Struct, frozen=True):
-    """A member that committed. `signed`: its own signature is on the ledger. `at_stake`: it committed in a ledger
-    window, and loses its bond if it does not open. `delivered`: its ciphertext was posted. `sealed_opening` is kept
-    for a member whose bond is at stake."""
+    """The record of one member's commitment in a round.
+
+    `signed`: its own signature is on the ledger. `at_stake`: it committed in a ledger window, so it loses its bond if
+    it does not open, and its `sealed_opening` is kept. `delivered`: its encrypted result was posted.
+    """
 
     member: NodeId
     commitment: bytes
@@ -103,8 +107,8 @@ class Seat(msgspec.Struct, frozen=True):
 
 
 class Ballot(msgspec.Struct, frozen=True):
-    """One round. `assigned` is in the order of the evidence, `seats` in draw order. `void`: the closings contradict
-    each other or a member's own commitment, so none of them counts."""
+    """The evidence of one round. `assigned` is in the order of the evidence, and `seats` in draw order. `void` means
+    that the closing statements contradict each other or a member's own commitment, so none of them counts."""
 
     number: int
     close: RoundClose | None = None
@@ -113,15 +117,14 @@ class Ballot(msgspec.Struct, frozen=True):
     void: bool = False
 
     def seat(self, member: NodeId) -> Seat | None:
-        """Return the record of the commitment (result hash) of provider `member` in this round of a job, or None if it
-        has not committed.
-        """
+        """Return the record of the member's commitment in this round, or None if it has not committed."""
         return next((seat for seat in self.seats if seat.member == member), None)
 
 
 class Ballots(msgspec.Struct, frozen=True):
-    """All rounds in order, the results that the requester's node has acknowledged, the members that say that they never
-    started, and those that were assigned and say that they did."""
+    """The evidence of all rounds. `received` has the results that the requester's node acknowledged. After a
+    cancellation, `excused` members declared that they never started, and `started` ones were assigned and declared that
+    they did."""
 
     rounds: tuple[Ballot, ...] = ()
     received: frozenset[tuple[int, Digest]] = frozenset()
@@ -139,12 +142,7 @@ NOTHING = Ballots()
 def gather_ballots(
     terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[Opening], verify: Verify
 ) -> Ballots:
-    """Check the evidence that one party posted about a job's execution, and return it sorted into rounds. Raise Refusal
-    if any of it is invalid.
-
-    `evidence` has signed statements, such as assignments and commitments (hashes of results). `openings` reveal the
-    committed results. `verify` checks one signature.
-    """
+    """Check the evidence that one party posted about a job, and return it sorted into rounds. Raises Refusal."""
     statements = [read_statement(signed, KINDS) for signed in evidence]
     _check_statements(terms, evidence, statements, openings)
     draft = _Draft(terms)
@@ -167,9 +165,8 @@ def check_signatures(evidence: Iterable[Signed], verify: Verify) -> None:
 
 
 def read_statement(signed: Signed, kinds: Mapping[str, type[V]]) -> V:
-    """Decode a signed statement that a transaction quotes, without verifying it. `kinds` maps the allowed type tags to
-    their classes. Raise Refusal for another tag or malformed bytes.
-    """
+    """Decode a quoted statement without verifying its signature. `kinds` maps the allowed type tags to their classes.
+    Raise Refusal for another tag or malformed bytes."""
     kind = kinds.get(signed.noun)
     if kind is None:
         raise Refusal(Status.MALFORMED, signed.noun)
@@ -182,10 +179,9 @@ def read_statement(signed: Signed, kinds: Mapping[str, type[V]]) -> V:
 def _check_statements(
     terms: JudgedTerms, evidence: Sequence[Signed], statements: Sequence[Statement], openings: Sequence[Opening]
 ) -> None:
-    """Check that each statement about a job names the right agreement, round, signer and provider.
+    """Check that each statement and opening names the right agreement, round, signer and member.
 
-    `statements` are the decoded `evidence`, and `openings` the revealed results. Raise Refusal with the status of the
-    highest precedence among the faults.
+    `statements` are the decoded `evidence`. Raise Refusal with the error status of the highest precedence.
     """
     members = frozenset(terms.members)
     faults = [
@@ -201,15 +197,14 @@ def _check_statements(
 def _find_statement_error(
     terms: JudgedTerms, members: frozenset[NodeId], item: Statement | Opening, signer: NodeId
 ) -> Status | None:
-    """Return the status with which to refuse one statement or revealed result of a job, or None if its agreement, round
-    and `signer` are right and it names only the drawn `members`.
-    """
+    """Return the status with which to refuse one statement or opening, or None if its agreement, round and `signer` are
+    right and it names only the drawn `members`."""
     if item.agreement != terms.agreement_id or item.network != terms.agreement.network:
         return Status.WRONG_AGREEMENT
     if not 1 <= getattr(item, "round", 1) <= terms.agreement.rounds:
         return Status.ROUND_OUT_OF_RANGE
     named = item.members if isinstance(item, RoundClose) else (getattr(item, "member", None),)
-    # A member speaks only for itself, and only the requester's node assigns, closes and acknowledges. A reveal has no
+    # A member signs only for itself, and only the requester's node assigns, closes and acknowledges. An opening has no
     # signature: it is checked against its commitment.
     if isinstance(item, OF_MEMBERS):
         if signer != item.member:
@@ -232,9 +227,7 @@ class _Draft:
         self._seats: dict[int, dict[NodeId, Seat]] = {}
 
     def seat_members(self, statements: Sequence[Statement]) -> None:
-        """Record the round of the job in which each provider committed to a result. Raise Refusal if one committed in
-        two rounds (R7).
-        """
+        """Record the round in which each member committed. Raise Refusal if one committed in two rounds (R7)."""
         for item in statements:
             if isinstance(item, Commit):
                 self._bind_to_round(item.member, item.round)
@@ -243,15 +236,11 @@ class _Draft:
                     self._bind_to_round(member, item.round)
 
     def _bind_to_round(self, member: NodeId, number: int) -> None:
-        """Record that provider `member` committed to a result in round `number` of the job. Raise Refusal if it did so
-        in another round.
-        """
+        """Record that `member` committed in round `number`. Raise Refusal if it did so in another round."""
         refuse_if(self._round_of.setdefault(member, number) != number, Status.FORMER_MEMBER, shorten_id(member))
 
     def close_rounds(self, statements: Sequence[Statement]) -> None:
-        """Record which rounds of the job the requester's node closed or aborted. Raise Refusal for a malformed closing
-        statement, or for conflicting endings of one round.
-        """
+        """Record which rounds were closed or aborted. Raise Refusal for a malformed or conflicting closing."""
         closes = [item for item in statements if isinstance(item, RoundClose)]
         for close in closes:
             check_close_shape(self._terms, self._place, close)
@@ -266,9 +255,8 @@ class _Draft:
         self._ended = aborted | self._closes.keys()
 
     def assign(self, evidence: Sequence[Signed], statements: Sequence[Statement]) -> None:
-        """Record which providers were assigned to each round of the job. `statements` are the decoded `evidence`. Raise
-        Refusal for a commitment to a result that names none of its provider's posted assignments.
-        """
+        """Record the assignments of each round. `statements` are the decoded `evidence`. Raise Refusal for a commitment
+        that names none of its member's posted assignments."""
         for signed, item in zip(evidence, statements, strict=True):
             if isinstance(item, Assignment):
                 given = self._assigned.setdefault(item.round, {})
@@ -282,9 +270,7 @@ class _Draft:
                 )
 
     def commit(self, statements: Sequence[Statement]) -> None:
-        """Record each provider's commitment, the hash of its result. Raise Refusal if one that a provider signed
-        differs from the one that the round's closing statement lists.
-        """
+        """Record each member's commitment. Raise Refusal if it differs from the one that the closing lists."""
         for close in self._closes.values():
             listed = zip(close.members, close.commits, strict=True)
             self._seats[close.round] = {member: Seat(member, commitment, b"") for member, commitment in listed}
@@ -297,9 +283,7 @@ class _Draft:
                 seats[item.member] = msgspec.structs.replace(seat, assignment=item.assignment, signed=True)
 
     def open(self, openings: Sequence[Opening]) -> None:
-        """Attach each revealed result to its provider's commitment, the hash that it sent before. Raise Refusal if
-        there is none, or if they do not match.
-        """
+        """Attach each opening to its member's commitment. Raise Refusal if there is none, or it does not match."""
         for opening in openings:
             listed = opening.member in self._seats.get(opening.round, {})
             refuse_if(not listed, Status.OPENING_UNLISTED, shorten_id(opening.member))
@@ -308,9 +292,7 @@ class _Draft:
             seats[opening.member] = attach_opening(seats[opening.member], opening, self._terms.agreement)
 
     def finished(self, statements: Sequence[Statement]) -> Ballots:
-        """Return the collected evidence of the job by round, with the acknowledgements of deliveries and cancellations
-        among `statements`.
-        """
+        """Return the collected evidence, with the acknowledgements of deliveries and cancellations in `statements`."""
         numbers = sorted({*self._ended, *self._assigned, *self._seats})
         rounds = tuple(
             Ballot(
@@ -340,8 +322,7 @@ def sort_by_draw(terms: JudgedTerms, seats: Iterable[Seat]) -> tuple[Seat, ...]:
 
 
 def attach_opening(seat: Seat, opening: Opening, terms: Agreement) -> Seat:
-    """Return a provider's commitment record (`seat`) with its revealed result (`opening`) added. Raise Refusal if that
-    does not match the committed hash.
+    """Return the commitment record `seat` with its opening added. Raise Refusal if the opening does not match.
 
     This also rejects a copied vote, because a commitment covers the member and its assignment.
     """
@@ -352,11 +333,8 @@ def attach_opening(seat: Seat, opening: Opening, terms: Agreement) -> Seat:
 
 
 def check_close_shape(terms: JudgedTerms, place: Mapping[NodeId, int], close: RoundClose) -> None:
-    """Raise Refusal unless the statement that closes a round of a job lists an allowed number of providers, each once,
-    with its commitment and in draw order.
-
-    `place` maps each member to its position in the draw.
-    """
+    """Raise Refusal unless a round's closing lists an allowed number of members, each once, with its commitment and in
+    draw order. `place` maps each member to its position in the draw."""
     members = close.members
     proof = terms.agreement.proof
     where = [place[member] for member in members]
@@ -370,9 +348,8 @@ def check_close_shape(terms: JudgedTerms, place: Mapping[NodeId, int], close: Ro
 
 
 def check_audit_seed(terms: JudgedTerms, close: RoundClose) -> None:
-    """Raise Refusal unless the statement that closes a round reveals the random seed whose hash is in the job's
-    agreement. The seed decides about spot checks by re-execution; without those, nothing is checked (R13).
-    """
+    """Raise Refusal unless a round's closing reveals the random seed whose hash is in the agreement. The seed selects
+    spot checks by re-execution, so this applies only to proof methods that have them (R13)."""
     if method_of(terms.agreement.proof).may_reexecute:
         opens = digest("audit-seed", close.audit_seed) == terms.agreement.audit_commitment
         refuse_if(not opens, Status.AUDIT_SEED_WRONG, f"round {close.round}")
@@ -402,8 +379,7 @@ def merge_ballots(terms: JudgedTerms, base: Ballots, own: Ballots) -> Ballots:
 
 
 def _refuse_second_commitment(base: Ballots, own: Ballots) -> None:
-    """Raise Refusal if a provider signed two different commitments (result hashes) for one job, or committed in two
-    rounds.
+    """Raise Refusal if a member signed two different commitments for one job, or committed in two rounds.
 
     `base` is the evidence that is already on the ledger, and `own` the newly posted evidence.
     """
@@ -419,9 +395,8 @@ def _refuse_second_commitment(base: Ballots, own: Ballots) -> None:
 def _merge_round(
     terms: JudgedTerms, number: int, parts: tuple[Ballot | None, ...], signed: Mapping[NodeId, tuple[int, Seat]]
 ) -> Ballot:
-    """Merge two parties' evidence (`parts`) for round `number` of a job. `signed` maps each provider to the round and
-    the commitment (result hash) that it signed itself. A closing statement that is contradicted becomes void.
-    """
+    """Merge two parties' evidence (`parts`) for round `number`. A closing that is contradicted becomes void. `signed`
+    maps each member to the round and the commitment that it signed itself."""
     views = [part for part in parts if part is not None]
     closes = [part.close for part in views if part.close]
     is_contradicted = any(_is_contradicted(close, signed) for close in closes) or any(
@@ -433,7 +408,7 @@ def _merge_round(
         for seat in part.seats:
             known = seats.get(seat.member)
             seats[seat.member] = _merge_seats(known, seat) if known else seat
-    # A seat that rests only on the word of the requester's node is dropped if the closing is void, or if the member has
+    # A commitment that only the requester's node has listed is dropped if the closing is void, or if the member has
     # signed a commitment itself.
     kept = (seat for seat in seats.values() if seat.signed or (seat.member not in signed and not void))
     assigned = tuple(dict.fromkeys(pair for part in views for pair in part.assigned))
@@ -447,18 +422,14 @@ def _merge_round(
 
 
 def _is_contradicted(close: RoundClose, signed: Mapping[NodeId, tuple[int, Seat]]) -> bool:
-    """Return whether the statement that closes a round lists a provider with another round or commitment (result hash)
-    than it signed. `signed` has the round and commitment that each provider signed.
-    """
+    """Return whether a closing lists a member with another round or commitment than its own in `signed`."""
     listed = zip(close.members, close.commits, strict=True)
     pairs = ((signed[member], commitment) for member, commitment in listed if member in signed)
     return any(number != close.round or seat.commitment != commitment for (number, seat), commitment in pairs)
 
 
 def _merge_seats(first: Seat, second: Seat) -> Seat:
-    """Merge two records of one provider's commitment to a job's result. The signed or revealed one wins, and keeps what
-    was added to the other.
-    """
+    """Merge two records of one member's commitment. Prefer the signed or opened one, and keep the other's flags."""
     best = second if (second.signed, second.opening is not None) > (first.signed, first.opening is not None) else first
     return msgspec.structs.replace(
         best,

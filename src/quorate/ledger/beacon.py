@@ -1,8 +1,9 @@
-"""The entropy of a block under validators: their threshold coin for the block before (docs/adr/ledger.md).
+"""Derives a block's entropy from the validators' threshold coin for the previous block (docs/adr/ledger.md).
 
-While an era has no coin, each vote carries a dealing. After that it carries a toss for its block, or a complaint about
-a dealer. The next proposer must show votes of more than two thirds of the power. Any such tosses give the same entropy,
-so the proposer has nothing to choose.
+The *coin* is a key shared among the validators of one *era*, the period of one validator set. Until it exists, each
+vote carries a *dealing*, a contribution to that key. Afterwards a vote carries a *toss*, a share of its block's random
+value, or a complaint about a dealer. The next proposer must include votes of more than two thirds of the power. Any
+such set of tosses gives the same entropy, so the proposer cannot influence it.
 """
 
 from __future__ import annotations
@@ -22,27 +23,25 @@ from quorate.model.validators import DRAW_SHARE_BYTES_MAX, DrawShares
 
 TOSS = b"t"
 COMPLAINT = b"c"
-"""The first byte of a vote under a coin. In a complaint, the dealer's seat follows."""
+"""The first byte of a vote's data once the coin exists. In a complaint, the dealer's position follows."""
 
 Dealings = tuple[tuple[int, bytes], ...]
 _coin = lru_cache(maxsize=2)(Coin)
 
 
 class DealtCoin(NamedTuple):
-    """The coin of `era`: dealings with the seats of their dealers. Without dealings there is none."""
+    """The coin of `era`, as pairs of a dealer's position and its dealing. It is empty until the coin exists."""
 
     era: int = 0
     dealings: Dealings = ()
 
     def of(self, era: int) -> Dealings:
-        """Return the validators' contributions to their shared randomness key, each with its dealer's position, if they
-        belong to `era` (the period of one validator set). Otherwise the result is empty.
-        """
+        """Return the dealings if they belong to `era`, and otherwise an empty tuple."""
         return self.dealings if era == self.era else ()
 
 
 class Tossed(NamedTuple):
-    """What the votes for a block contribute to the next one. `cheats` are those that dealt an invalid share."""
+    """The coin and entropy that a block's votes give to the next block. `cheats` have dealt an invalid share."""
 
     coin: DealtCoin
     entropy: bytes | None = None
@@ -50,12 +49,10 @@ class Tossed(NamedTuple):
 
 
 class VotedBlock:
-    """A block of the engine, and the era whose validators vote for it."""
+    """A block of the consensus engine, with the validators that vote for it and their coin."""
 
     def __init__(self, network: Digest, council: Council, era: int, coin: DealtCoin, block: tuple[int, bytes]) -> None:
-        """Prepare the validators' shared random value for one block. `block` is its height and hash, `era` numbers its
-        validator set in `council`, and `coin` has the contributions to their shared key so far.
-        """
+        """Set up the coin for `block`, which is a height and a hash. `era` selects the validators in `council`."""
         self._council = council
         self._validators = council.of(era)
         self._dealings = coin.of(era)
@@ -67,12 +64,8 @@ class VotedBlock:
         self.holders = Holders(context, keys, *allocate_shares(tuple(seat.power for seat in seats)))
 
     def share(self, seed: bytes) -> bytes:
-        """Return what the validator with this secret `seed` adds to its vote to create shared randomness: its
-        contribution to the shared key while there is none, and later its share of the block's random value or a
-        complaint about an invalid contribution.
-
-        The result is empty if the validator has no seat in this era.
-        """
+        """Return the data that the validator with the secret `seed` adds to its vote: a dealing until the coin exists,
+        and then a toss or a complaint. The result is empty if it is no validator in this era."""
         if public_key(seed) not in self.holders.keys:
             return b""
         if not self._dealings:
@@ -81,17 +74,14 @@ class VotedBlock:
         return COMPLAINT + bytes([shown.dealer]) + shown.proof if isinstance(shown, Complaint) else TOSS + shown
 
     def accepts(self, vote: Extension) -> bool:
-        """Return whether a consensus vote comes from a validator of this block and carries a valid contribution to the
-        shared randomness.
-        """
+        """Return whether a vote comes from a validator of this block, with a valid dealing, toss or complaint."""
         account = self._council.account_at(vote.address)
         accounts = self._validators.accounts
         return account in accounts and self._has_valid_share(accounts.index(account), vote.data)
 
     def entry(self, votes: Iterable[Extension]) -> bytes:
-        """Encode the valid contributions to the shared randomness in `votes` as an entry for the next block. They are
-        checked again, because the consensus engine passes on late votes unchecked.
-        """
+        """Encode the valid shares in `votes` as an entry for the next block. They are checked again, because the
+        consensus engine passes on late votes unchecked."""
         proofs = {self._council.account_at(vote.address): vote.data for vote in votes if self.accepts(vote)}
         return encode(DrawShares(tuple(proofs.get(account, b"") for account in self._validators.accounts)))
 
@@ -133,9 +123,7 @@ class VotedBlock:
         return dealers
 
     def _has_valid_share(self, seat: int, data: bytes) -> bool:
-        """Return whether `data` is a valid contribution to this block's shared randomness by the validator at position
-        `seat`.
-        """
+        """Return whether `data` is a valid dealing, toss or complaint by the validator at position `seat`."""
         return len(data) <= DRAW_SHARE_BYTES_MAX and _is_valid_share(
             self.holders, self._dealings, self._name, seat, data
         )
@@ -143,9 +131,8 @@ class VotedBlock:
 
 @lru_cache(maxsize=256)
 def _is_valid_share(holders: Holders, dealings: Dealings, name: bytes, seat: int, data: bytes) -> bool:
-    """Return whether `data` is a valid contribution to the shared randomness by the validator at position `seat` of
-    `holders`. `dealings` form the shared key. Without any, `data` must be a contribution to that key; otherwise a share
-    for the block `name`, or a complaint.
+    """Return whether `data` is valid for the validator at position `seat`. Without `dealings` it must be a dealing, and
+    otherwise a toss for the block `name` or a complaint.
 
     The result is cached, because a validator sees each share in a vote, in a proposal and in a block.
     """
@@ -165,12 +152,11 @@ def _is_valid_share(holders: Holders, dealings: Dealings, name: bytes, seat: int
 
 @lru_cache(maxsize=8)
 def allocate_shares(powers: tuple[int, ...]) -> tuple[tuple[int, ...], int]:
-    """Convert the validators' voting power into a small number of shares of the key that creates their shared
-    randomness.
+    """Convert the validators' voting power into a small number of shares of the coin's key.
 
-    Return the shares of each seat, and the highest threshold that every group with over two thirds of the power
-    reaches. No group with a third or less reaches it. Rounding adds less than one share to a seat, so the scale never
-    exceeds three per seat.
+    Return the shares of each validator, and the highest threshold that every group with over two thirds of the power
+    reaches. No group with a third or less reaches it. Rounding adds less than one share per validator, so the scale
+    never exceeds three per validator.
     """
     total = sum(powers)
     scale = 0
@@ -184,9 +170,7 @@ def allocate_shares(powers: tuple[int, ...]) -> tuple[tuple[int, ...], int]:
 
 
 def _find_least_power(powers: tuple[int, ...], shares: tuple[int, ...]) -> dict[int, int]:
-    """Map each possible number of key shares to the lowest voting power of a group of validators that has exactly that
-    many. `powers` and `shares` have one entry for each validator.
-    """
+    """Map each possible number of key shares to the lowest voting power of a group that has exactly that many."""
     least = {0: 0}
     for power, own in zip(powers, shares, strict=True):
         for held, before in list(least.items()):

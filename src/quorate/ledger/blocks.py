@@ -1,16 +1,16 @@
-"""Makes a block from a batch of transactions, defines how it is stored, and replays all blocks to the same state.
+"""Builds a block from a batch of transactions, defines how it is stored, and replays stored blocks to the same state.
 
-produce(state, journal, batch, context, verify) ──▶ Produced: new state, block, checkpoint to be signed, an answer for
-each transaction
+`produce_block` returns the new state, the block, a checkpoint to sign, and a response for each transaction.
 
-The node saves `block`, signs `checkpoint`, and turns each `Logged` event into a `Proven`. Only then does it answer. If
+The node saves `block`, signs `checkpoint`, and turns each `Logged` event into a `Proven`. Only then does it respond. If
 it cannot save the block, it drops the new state and calls `journal.truncate(produced.size_before)`. A batch that
-changes nothing makes no block; the last checkpoint proves its answers. While something waits for the next block
+changes nothing makes no block; the last checkpoint proves its responses. While something waits for the next block
 (`State.awaits_block`), the node makes it at once, even without transactions.
 
-A stored block has every transaction as it was signed, with the stamps that the node adds. So anybody can replay the
-blocks with `Signers` and check every signature and every result. Statements that a transaction quotes were verified
-before the block was made, and their stamps are not stored. A ledger that reads its own blocks does not need `Signers`.
+A stored block has every transaction as it was signed, with the *stamps* (batch signatures) that the node adds. So
+anybody can replay the blocks with `Signers` and check every signature and every result. Statements that a transaction
+quotes were verified before the block was made, and their stamps are not stored. A ledger that reads its own blocks does
+not need `Signers`.
 """
 
 import heapq
@@ -47,15 +47,14 @@ SETTLED_IN_QUEUE_MIN = 1_000
 
 
 class Posted(Part, frozen=True):
-    """One transaction of a block, and its answer."""
+    """One transaction of a block, and the status of its response."""
 
     transaction: Signed
     status: Word
 
 
 class Block(Value, frozen=True, tag="block"):
-    """Everything that a replay needs: the context, the transactions with the stamps of their signers, and the resulting
-    digest."""
+    """A stored block: its context, its transactions with their batch signatures, and the resulting digests."""
 
     size_max = 16 * MIB
 
@@ -79,14 +78,12 @@ class Logged(NamedTuple):
     path: tuple[Digest, ...]
 
     def proven(self, checkpoints: tuple[Signed, ...]) -> Proven:
-        """Return this ledger event with its Merkle path and the signed `checkpoints` (roots of the log), which prove
-        that it is in the log.
-        """
+        """Return this event with its Merkle path and the signed `checkpoints`, which prove that it is in the log."""
         return Proven(event=self.event, index=self.place, path=self.path, checkpoints=checkpoints)
 
 
 class Reply(NamedTuple):
-    """The answer to one transaction, its events, and whether they are new in this block."""
+    """The response to one transaction, its events, and whether they are new in this block."""
 
     answer: Answer
     events: tuple[Logged, ...]
@@ -94,10 +91,9 @@ class Reply(NamedTuple):
 
 
 class Produced(NamedTuple):
-    """The result of `produce_block`. `block` and `checkpoint` are None if nothing changed. The last signed checkpoint
-    then proves the quoted events. `drawn` are the answers to transactions of the last block that waited for the entropy
-    of this one. `final` has the rows of the state that will never change again.
-    """
+    """The result of `produce_block`. `block` and `checkpoint` are None if nothing changed; the last signed checkpoint
+    then proves the quoted events. `drawn` are the responses to transactions of the previous block that waited for this
+    block's entropy. `final` has the rows of the state that will never change again."""
 
     state: State
     block: Block | None
@@ -117,10 +113,9 @@ class Replayed(NamedTuple):
 
 
 def build_next_context(state: State, now_ms: int, entropy32: bytes) -> BlockContext:
-    """Return the context of the next block. Its time is never earlier than the last one, even if the clock goes back.
-    Pass 32 new random bytes as `entropy32`.
+    """Return the context of the next block at the Unix time `now_ms`. Pass 32 new random bytes as `entropy32`.
 
-    `now_ms` is in Unix milliseconds.
+    The block's time is never earlier than the previous block's, even if the clock goes back.
     """
     return BlockContext(height=state.height + 1, time_ms=max(now_ms, state.time_ms), entropy32=entropy32)
 
@@ -360,11 +355,8 @@ class Overdue:
                     self._add(escrow.pending.reveal_by_ms, key, windows=True)
 
     def _add(self, time_ms: int, agreement: bytes, windows: bool) -> None:
-        """Schedule the closing of a job's `agreement` after `time_ms`. `windows` is true if that is the deadline for
-        posting evidence, and false if it is the deadline for settlement.
-
-        `time_ms` is in Unix milliseconds.
-        """
+        """Schedule a check of `agreement` after the Unix time `time_ms`. That is the deadline for posting evidence if
+        `windows` is true, and otherwise the deadline for settlement."""
         heapq.heappush(self._queue, (time_ms, agreement, windows))
 
     def note(self, state: State, event: Value) -> None:
@@ -378,8 +370,7 @@ class Overdue:
         elif isinstance(event, Settlement):
             self._settled.add(event.agreement)
             if len(self._settled) > SETTLED_IN_QUEUE_MIN + len(self._queue) // 2:
-                # Forget settled agreements now: most are settled long before they are overdue, and would fill the
-                # memory.
+                # Drop settled agreements early. Most settle long before they are overdue, and would fill the memory.
                 self._queue = [item for item in self._queue if item[1] not in self._settled]
                 heapq.heapify(self._queue)
                 self._settled.clear()
@@ -388,17 +379,12 @@ class Overdue:
         return len(self._queue)
 
     def next_ms(self) -> int | None:
-        """Return when the next queued deadline of a job has passed, in Unix milliseconds, or None if the queue is
-        empty.
-        """
+        """Return the Unix time at which the next queued deadline has passed, or None if the queue is empty."""
         return self._queue[0][0] + 1 if self._queue else None
 
     def take(self, state: State, now_ms: int) -> tuple[CloseForced | Expire, ...]:
-        """Remove the deadlines that have passed at `now_ms`, and return the transactions that close the escrows of
-        those jobs. Settled jobs are skipped.
-
-        `now_ms` is in Unix milliseconds.
-        """
+        """Remove the deadlines that have passed at the Unix time `now_ms`, and return the transactions that close the
+        escrows of those jobs. Settled jobs are skipped."""
         due: list[CloseForced | Expire] = []
         while self._queue and self._queue[0][0] < now_ms:
             _, key, windows = heapq.heappop(self._queue)

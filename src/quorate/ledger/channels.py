@@ -26,18 +26,13 @@ from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 
 
 def channel_id(payer: NodeId, transaction: Digest) -> Digest:
-    """Return the id of the payment channel that the payer's `transaction` opens. The transaction expires before the
-    ledger forgets it, so no id is opened twice.
-    """
+    """Return the id of the channel that the payer's `transaction` opens. The transaction expires before the ledger
+    forgets it, so no id is opened twice."""
     return digest("channel", payer, transaction)
 
 
 def open_channel(state: State, call: Incoming[OpenChannel]) -> Done:
-    """Move credits from the signer's balance into a new payment channel, from which one payee can be paid off the
-    ledger.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Move credits from the signer's balance into a new payment channel to one payee. Raises Refusal."""
     value = call.value
     payer = state.accounts[call.signer]
     refuse_if(value.amount_micro == 0, Status.AMOUNT_ZERO)
@@ -66,12 +61,10 @@ def open_channel(state: State, call: Incoming[OpenChannel]) -> Done:
 
 
 def draw_channel(state: State, call: Incoming[DrawChannel]) -> Done:
-    """Pay a payment channel's payee what a voucher (the payer's signed running total) adds to the amount paid so far,
-    and close or end the channel if requested.
+    """Pay the payee what a voucher (the payer's signed running total) adds to the amount paid so far, and close or end
+    the channel if requested. Raises Refusal.
 
-    Only a draw that neither closes nor ends the channel counts towards a quota, so a payee can always get its money.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    The call counts towards a quota only if it neither closes nor ends the channel, so a payee can always get its money.
     """
     value = call.value
     now = call.block.time_ms

@@ -1,5 +1,5 @@
-"""Reads the entries that a consensus engine orders. Every validator must reach the same result, so it depends only on
-the bytes and on the keys in the ledger's state, never on what a node has heard."""
+"""Decodes and verifies the entries (batches of transactions) that a consensus engine orders. Every validator must reach
+the same result, so only the bytes and the keys in the ledger's state count, never a node's other knowledge."""
 
 from __future__ import annotations
 
@@ -41,16 +41,14 @@ def encode_entry(submitter: NodeId, transactions: Iterable[Signed], stamps: Iter
 
 
 class EntryReader:
-    """Remembers good entries until their block. They stay good while their signers keep their keys."""
+    """Verifies entries, and caches them until their block. They stay valid while their signers keep their keys."""
 
     def __init__(self, network: Digest) -> None:
         self.signers = Signers(network)
         self._good: FIFOCache[Digest, CheckedEntry] = FIFOCache(REMEMBERED_BYTES_MAX, lambda entry: entry.size_bytes)
 
     def check(self, state: State, data: bytes) -> None:
-        """Verify the signatures in `data`, an encoded batch of transactions for the consensus engine, and cache the
-        result for `take`. Raise PeerError if it is invalid.
-        """
+        """Verify the signatures in an encoded entry, and cache the result for `take`. Raises PeerError."""
         self._good[blob_digest(data)] = self.take(state, data)
 
     def take(self, state: State, data: bytes) -> CheckedEntry:
