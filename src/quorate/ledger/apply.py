@@ -158,32 +158,32 @@ def _respond_without_recording(state: State, key: bytes, refusal: Refusal) -> Ap
     refusal, which may quote the event that opened or settled it. `key` is the signer's id plus the transaction's id.
     """
     event: Value | None = None
-    told: Told | None = None
+    record: Told | None = None
     if isinstance(refusal, escrow_close.AlreadySettled):
         event = refusal.escrow.settlement
-        told = refusal.escrow.told_settled
+        record = refusal.escrow.told_settled
     elif isinstance(refusal, escrow.AlreadyOpen):
         event = refusal.escrow.opened
-        told = refusal.escrow.told_opened
-    if event is None or told is None:
+        record = refusal.escrow.told_opened
+    if event is None or record is None:
         return Applied(state=state, status=refusal.status, events=(), place=0, detail=refusal.detail, fresh=False)
-    status = Status.OK if told.key == key else refusal.status
+    status = Status.OK if record.key == key else refusal.status
     return Applied(
         state=state,
         status=status,
-        events=(encode(event), *_get_refutation_event(state, told, refusal)),
-        place=told.place,
+        events=(encode(event), *_get_refutation_event(state, record, refusal)),
+        place=record.place,
         detail="",
         fresh=False,
     )
 
 
-def _get_refutation_event(state: State, told: Told, refusal: Refusal) -> tuple[bytes, ...]:
+def _get_refutation_event(state: State, record: Told, refusal: Refusal) -> tuple[bytes, ...]:
     """Return the encoded event that a jury overturned a result, if it directly follows the settlement of the jury's job
     in the log. `record` has the log index of that settlement, which a repeated response quotes with the event."""
     dispute = refusal.escrow.dispute if isinstance(refusal, escrow_close.AlreadySettled) else None
     case = state.cases.get(dispute.job) if dispute else None
-    return (case.refuted.event,) if case and case.refuted and case.refuted.place == told.place + 1 else ()
+    return (case.refuted.event,) if case and case.refuted and case.refuted.place == record.place + 1 else ()
 
 
 def _record_response(
@@ -210,13 +210,13 @@ def _encode_height_and_time(state: State) -> bytes:
     return state.height.to_bytes(8, "big") + state.time_ms.to_bytes(8, "big")
 
 
-def _store_response(state: State, key: bytes, answer: Answered, said: tuple[Value, ...]) -> State:
+def _store_response(state: State, key: bytes, answer: Answered, emitted: tuple[Value, ...]) -> State:
     """Return the state with the response `answer` stored, so that a retried transaction gets it again.
 
     `key` is the signer's id followed by the transaction's id. If the events in `emitted` open or settle a job's escrow,
     the response is kept with that escrow.
     """
-    match said:
+    match emitted:
         case (EscrowOpened() as opened,):
             held = state.escrows[opened.agreement]
             return with_escrow(state, msgspec.structs.replace(held, told_opened=Told(answer.place, key)))

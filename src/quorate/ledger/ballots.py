@@ -160,8 +160,8 @@ def check_signatures(evidence: Iterable[Signed], verify: Verify) -> None:
     for signed in evidence:
         try:
             verify(signed)
-        except PeerError as fault:
-            raise Refusal(Status.BAD_SIGNATURE, f"{signed.noun}: {fault.field}") from None
+        except PeerError as error:
+            raise Refusal(Status.BAD_SIGNATURE, f"{signed.noun}: {error.field}") from None
 
 
 def read_statement(signed: Signed, kinds: Mapping[str, type[V]]) -> V:
@@ -172,8 +172,8 @@ def read_statement(signed: Signed, kinds: Mapping[str, type[V]]) -> V:
         raise Refusal(Status.MALFORMED, signed.noun)
     try:
         return decode(signed.body, kind)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"{signed.noun}: {fault.field}") from None
+    except PeerError as error:
+        raise Refusal(Status.MALFORMED, f"{signed.noun}: {error.field}") from None
 
 
 def _check_statements(
@@ -184,12 +184,12 @@ def _check_statements(
     `statements` are the decoded `evidence`. Raise Refusal with the error status of the highest precedence.
     """
     members = frozenset(terms.members)
-    faults = [
+    found = [
         _find_statement_error(terms, members, item, signed.signer)
         for signed, item in zip(evidence, statements, strict=True)
     ]
-    faults += [_find_statement_error(terms, members, opening, opening.member) for opening in openings]
-    statuses = [fault for fault in faults if fault is not None]
+    found += [_find_statement_error(terms, members, opening, opening.member) for opening in openings]
+    statuses = [error for error in found if error is not None]
     if statuses:
         raise Refusal(min(statuses, key=PRECEDENCE.__getitem__))
 

@@ -127,14 +127,14 @@ def split_into_batches(transactions: Iterable[AuthenticatedTx]) -> Iterator[list
     stamps = set[bytes]()
     for tx in transactions:
         signed = tx.signed
-        bytes_most = len(signed.body) + 40 * len(signed.path) + 300 + Stamp.size_max * (signed.stamp not in stamps)
-        if batch and (size + bytes_most > BATCH_BYTES_MAX or len(batch) == TRANSACTIONS_MAX):
+        bytes_max = len(signed.body) + 40 * len(signed.path) + 300 + Stamp.size_max * (signed.stamp not in stamps)
+        if batch and (size + bytes_max > BATCH_BYTES_MAX or len(batch) == TRANSACTIONS_MAX):
             yield batch
             batch = []
             size = 0
             stamps = set()
         batch.append(tx)
-        size += bytes_most
+        size += bytes_max
         stamps.add(signed.stamp)
     if batch:
         yield batch
