@@ -1,8 +1,8 @@
-"""The rows of a job that the requester's own node runs (proof `own`). It has no agreement, escrow or message.
+"""Event handlers for a job that the requester's own node runs (proof method `own`), without agreement or escrow.
 
     here ──OwnRunEnded──▶ done
 
-Its state has one round with the node as its only member, so that status, result and logs are those of any job.
+The state has one round with this node as its only member, so status, result and logs are read as for any other job.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def cancel(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 
 def restart(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    """Run a job again on the requester's own node after that has restarted, unless the job was cancelled.
+    """Run the job again after this node has restarted, unless the job was cancelled.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
@@ -104,9 +104,8 @@ def _record_result(state: JobState, body: ClaimBody, now: Millis) -> JobState:
 
 
 def build_verdict(state: JobState, body: ClaimBody | None) -> Verdict:
-    """Return the verdict of a job that the requester's own node ran: accepted if the run produced the result `body`,
-    and not if that is None.
-    """
+    """Return the verdict of a job that this node ran itself. It is accepted unless `body`, the run's result, is
+    None."""
     core = state.value.core
     return Verdict(
         network=core.network,

@@ -1,6 +1,6 @@
-"""The steps of the requester's node for a claim that needs a proof (docs/adr/proofs.md).
+"""Handles, on the requester's node, a provider's result that needs a cryptographic proof (docs/adr/proofs.md).
 
-    Opening ──▶ VerifyProof ──ProofHeld──▶ the reveal counts, and the result is in the store
+    Opening ──▶ VerifyProof ──ProofHeld──▶ the proof is valid: the reveal counts, and the result is stored
                      └────ProofRefuted──▶ CheckProof to the ledger; the round ends as if the member had not revealed
 
 A member whose proof does not arrive is treated like one that does not reveal. The next round requires a proof again.
@@ -32,7 +32,7 @@ from quorate.model.units import Millis, NodeId
 def on_reveal(state: JobState, sender: NodeId, opening: Opening, now: Millis) -> JobStep:
     """Request verification of the cryptographic proof for the result that the provider `sender` reveals in `opening`.
 
-    A repeated reveal verifies it again, in case it could not be fetched.
+    A repeated reveal triggers another verification, in case the proof could not be fetched the first time.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
@@ -50,9 +50,7 @@ def on_reveal(state: JobState, sender: NodeId, opening: Opening, now: Millis) ->
 
 
 def _find_waiting_slot(state: JobState, opening: Opening) -> Slot | None:
-    """Return the record of the provider whose revealed result `opening` waits for its proof to be verified in the
-    current round, or None.
-    """
+    """Return the provider's record in the current round if its `opening` awaits proof verification, or else None."""
     slot = find_slot(state.current, opening.member) if state.stage == "opening" else None
     return slot if slot is not None and slot.unchecked == opening else None
 

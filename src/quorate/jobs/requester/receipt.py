@@ -1,5 +1,5 @@
-"""Builds the receipt of a job from its state: the chain of values, every round, the proofs, the keys and the trust list
-(protocol message 12).
+"""Builds a job's receipt from its state (message 12 of docs/spec/protocol.md): the signed job, offers, agreement and
+settlement, every round, the proofs, the keys, and the list of what a reader still has to trust.
 
 This code signs nothing; the node passes in the signed statements. The verdict is computed as on the ledger. The receipt
 has only the offers, batch signatures and key bundles that it needs, so that one state always gives the same receipt.
@@ -37,9 +37,9 @@ from quorate.verify.verdicts import build_verdict
 
 
 class KeptKeys(NamedTuple):
-    """The keys of signers, their batch signatures, the handovers of validators, and the proof of a requester's later
-    keys.
-    """
+    """The stored material for verifying a receipt's signatures: the signers' public keys (`bundles`), their batch
+    signatures (`stamps`), the changes of the validator set (`handovers`), and the proof that the requester replaced its
+    keys."""
 
     bundles: Sequence[KeyBundle]
     stamps: Sequence[Stamp]
@@ -107,11 +107,7 @@ def list_drawn_members(state: JobState) -> tuple[NodeId, ...]:
 
 
 def _select_offers(state: JobState, offers: Sequence[Signed]) -> tuple[Signed, ...]:
-    """Return those of the signed `offers` that belong to the providers drawn for the job, in draw order, for its
-    receipt.
-
-    Raise NotFinished if one is missing.
-    """
+    """Return the signed offers of the job's drawn providers, in draw order. Raise NotFinished if `offers` lacks one."""
     assert state.roster is not None
     by_digest = {body_digest("offer", signed.body): signed for signed in offers}
     named = {entry.provider: entry.offer for entry in state.roster.entries}
@@ -127,10 +123,9 @@ def _select_offers(state: JobState, offers: Sequence[Signed]) -> tuple[Signed, .
 
 
 def _build_round_record(past: Round, own: Sequence[Signed]) -> RoundRecord:
-    """Return the receipt's record of `past`, one round (attempt) of a job. `own` has this node's signed statements
-    about the job.
+    """Return the receipt's record of the round `past`. `own` has this node's signed statements about the job.
 
-    Its providers are in the order of their assignment, and its reveals in that of the RoundClose.
+    Providers are listed in the order of their assignment, and reveals in the order of the RoundClose.
     """
     asked = {_read_round_and_member(signed): signed for signed in own if signed.noun == "assignment"}
     closes = {decode(signed.body, RoundClose).round: signed for signed in own if signed.noun == "round_close"}

@@ -1,11 +1,11 @@
-"""The rounds of a job: who is assigned, who is replaced, when a round closes, and how its reveals are counted (protocol
-messages 5 to 10, R7).
+"""Runs the rounds of a job on the requester's node: assigns and replaces providers, closes each round, and counts the
+revealed votes (messages 5 to 10 and rule R7 of docs/spec/protocol.md).
 
 If a member is unreachable, is silent or refuses, the next one in the draw takes its position in the same round. If a
 round ends without a quorum, a new round starts with members that were in no earlier round. A member counts as silent
 only if its node sends nothing at all, so that concurrent jobs do not shorten one another's timeouts. A member that
-waits for a slot gets a substitute only under a short transfer timeout (`market/slot_waits.py`). If enough others have
-committed, the round closes without a slow member. Every member that is dropped is told to stop.
+waits for a free worker is replaced only if the transfer timeout is short (`market/slot_waits.py`). If enough others
+have committed, the round closes without a slow member. A dropped member that had accepted the job is told to stop.
 """
 
 from __future__ import annotations
@@ -78,12 +78,11 @@ def start_round(state: JobState, now: Millis) -> JobStep:
 
 
 def _send_assignments(state: JobState, *members: NodeId, again: bool = False) -> tuple[Effect, ...]:
-    """Return the messages that assign the job to the providers `members`: its shared description, and an assignment for
-    each.
+    """Return the messages that assign the job to `members`: the job's description (`Brief`) and an assignment for each.
 
     `again` means that they were sent before. The encrypted keys of a private job are random, so they must be saved
-    before an assignment is first sent. Otherwise a restarted node would send a different assignment, and the provider
-    would work under one that nobody knows.
+    before an assignment is first sent. Otherwise a restarted node would build a different assignment, and would not
+    recognise the one that the provider is working on.
     """
     assert state.agreement_signed is not None
     assert state.escrow is not None
@@ -228,8 +227,8 @@ def _close_if_ready(state: JobState, now: Millis) -> JobStep:
         return _fill_positions(state, now)
     if len(live) < method.needed(current.width):
         return _abort_round(state, now)
-    # This fixes all commitments before any member reveals, so nobody can copy a vote. The node must sign only one end
-    # for each round, or its requester loses the bond (R8).
+    # This fixes all commitments before any member reveals, so nobody can copy a vote. The node must sign only one
+    # RoundClose or RoundAbort for each round, or its requester loses the bond (R8).
     close = RoundClose(
         network=state.terms.network,
         agreement=state.agreement_id,
@@ -281,7 +280,7 @@ def replace_member(state: JobState, slot: Slot, why: str, now: Millis) -> JobSte
 
 
 def _drop_without_substitute(state: JobState, slot: Slot, refusal: str, now: Millis) -> JobStep:
-    """Drop the provider in `slot`, which has given up its long wait with `refusal`, and leave its position empty.
+    """Drop the provider in `slot`, which has given up waiting for a free worker, and leave its position empty.
 
     If the others are too few for a result, the job ends as it would have at its transfer timeout.
 
@@ -333,11 +332,10 @@ def _close_without_late_members(state: JobState, heard: Mapping[NodeId, Millis],
 
 
 def _request_roll_call(state: JobState) -> tuple[Effect, ...]:
-    """Return the transaction that has the ledger check whether the job's providers still respond, or nothing unless the
-    ledger chose them.
+    """Return the transaction that has the ledger check whether the job's providers still respond.
 
-    This node cannot replace such a provider. If it does not respond to the ledger either, another one takes its
-    position in later contract calls.
+    Return () unless the ledger drew the providers. This node cannot replace such a provider, but if it does not respond
+    to the ledger either, the ledger replaces it for later contract calls.
     """
     if not state.value.core.is_drawn_by_ledger:
         return ()
@@ -484,7 +482,7 @@ def _end_round_without_quorum(state: JobState, now: Millis) -> JobStep:
     failures = {opening.body.vote.status for opening in opened.values() if vote_of(opening) is None}
     ended = current.tally
     assert ended is not None
-    is_short = method_of(state.terms.proof).is_proved  # a run with so few cycles fails only by the fault of its machine
+    is_short = method_of(state.terms.proof).is_proved  # a provable run is short, so only a faulty machine makes it fail
     if opened and not is_short and len(ended.failed) == len(opened) and (failure := common_failure(failures)):
         return endings.fail_with_status(state, failure, now)
     state = note(state, now, f"round {current.number} ended without a quorum ({ended.outcome})")
@@ -542,12 +540,12 @@ def on_tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> Job
 def _compute_allowed_silence_ms(state: JobState, last_ms: Millis) -> int:
     """Return for how many milliseconds a provider may be silent before the job drops it.
 
-    `last_ms` is the time of its last message, in Unix milliseconds. If no other provider can do its work, the round
-    waits long enough for a crashed provider to restart, and a long round waits as long as it had run. A silent provider
-    of a contract call is reported soon, because the next call needs it too.
+    `last_ms` is the time of its last message, in Unix milliseconds. If no other provider can do its work, the limit is
+    long enough for a crashed provider to restart, and at least as long as the round had run until `last_ms`. A contract
+    call omits the time for a restart, so that a silent provider is reported before the next call needs it.
     """
     if spare_members.list_spare_members(state) or spare_members.select_next_cohort(state)[0]:
-        # A short outage must not replace all members of a long vote, except for those that have committed at once.
+        # Allow more silence in a long round. Otherwise a short outage would replace every member that is still working.
         is_patient = is_patient_vote(state.value.core)
         return max(SILENCE_MS, min(last_ms - state.stage_ms, TRANSFER_MS)) if is_patient else SILENCE_MS
     return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)
@@ -571,11 +569,11 @@ def _find_reason_to_drop(state: JobState, slot: Slot, heard: Mapping[NodeId, Mil
     last_ms = slot.last_heard(heard)
     if now > last_ms + SILENCE_MS and now > last_ms + _compute_allowed_silence_ms(
         state, last_ms
-    ):  # the first is much cheaper
+    ):  # the first test is a cheap shortcut
         return _classify_silence(slot)
     if slot.started_ms and now > compute_commit_deadline(state, slot) + RUN_GRACE_MS:
         return "timed out waiting for its result"
-    # Under a long timeout, or if nobody can take the place, the member keeps it until the whole round times out.
+    # With a long transfer timeout, or without a substitute, the member keeps its position until the round times out.
     timeouts = state.value.core.timeouts
     if (
         not slot.started_ms
@@ -633,8 +631,8 @@ def _resend_unanswered(state: JobState, heard: Mapping[NodeId, Millis], now: Mil
 def _is_at_work(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Millis) -> bool:
     """Return whether the provider in `slot` has accepted the job, and may still be working on it.
 
-    After its run limit it must have committed to a result, and its heartbeats end when it has. In both cases the
-    commitment may have been lost, so the assignment is resent before the provider is dropped.
+    Return False once its run limit has passed or its heartbeats have stopped. Either can mean that it has committed and
+    that the commitment was lost, so the caller resends the assignment before the provider is dropped.
 
     `heard` has the time of each peer's last message. Times are Unix milliseconds on the node's clock.
     """
@@ -719,7 +717,7 @@ def _restart_member_timeouts(slot: Slot, now: Millis) -> Slot:
 
 
 def postpone_deadlines(state: JobState, lost_ms: int, now: Millis) -> JobState:
-    """Return the state with `lost_ms` more time for reveals and deliveries. No wait then begins later than `now`."""
+    """Return the state with the waits for reveals and deliveries starting `lost_ms` later, but not after `now`."""
 
     def shift(began_ms: Millis) -> Millis:
         return Millis(min(now, began_ms + lost_ms) if began_ms else 0)

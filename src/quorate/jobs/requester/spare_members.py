@@ -1,4 +1,4 @@
-"""Which drawn members a job can still assign: to a free position in its round, or to a new round (R7)."""
+"""Finds the drawn providers that a job can still assign, as substitutes or in a new round (protocol rule R7)."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def list_spare_members(state: JobState) -> list[NodeId]:
 def may_withdraw(state: JobState, slot: Slot) -> bool:
     """Return whether the provider in `slot` may still leave the job's current round and be replaced.
 
-    It never may in a closed round: the node would sign a second end of that round, and lose its bond. After it has
-    committed to a result it may only if a substitute exists, and not if the commitment decides about a re-run.
+    A closed round allows no replacement, because the node would have to close it a second time and would lose its bond.
+    A provider that has committed may leave only if a substitute exists and its commitment cannot trigger a rerun.
     """
     if state.stage != "round":
         return False
@@ -49,7 +49,7 @@ def _list_eligible_members(state: JobState, former: frozenset[NodeId]) -> tuple[
     """Return the providers that may be assigned to the job, in draw order, given the `former` providers of its earlier
     rounds.
 
-    The client has encrypted the input key for them, and the ledger knows that they were drawn.
+    Only these have an encrypted copy of the input key, and only these count as drawn on the ledger.
     """
     terms = state.terms
     allowed = set(wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves))

@@ -1,4 +1,4 @@
-"""Fetches the differing results of a job without a quorum, so that its client can say where they differ."""
+"""Fetches the differing results of a job without a quorum, so that its client can show where they differ."""
 
 from __future__ import annotations
 
@@ -13,11 +13,8 @@ from quorate.verify.split_votes import is_scattered, list_split_voters
 
 
 def _list_split_voters(state: JobState) -> list[Opening]:
-    """Return the revealed votes of the job's last round in which the providers returned different results, or an empty
-    list.
-
-    That is the round that is paid for.
-    """
+    """Return the revealed votes of the latest round with differing results, which is the round that gets paid, or
+    []."""
     found = (list_split_voters(state.terms, collect_reveals(past).values()) for past in reversed(state.rounds))
     return next(filter(None, found), [])
 

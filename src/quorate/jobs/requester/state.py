@@ -46,7 +46,7 @@ Stage = Literal[
     "done",
 ]
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
-"""Where a job stands, for its owner."""
+"""The state of a job as its owner sees it."""
 NOTES_MAX = 64
 GOODBYE = "said goodbye"
 LATE = "late, enough others were done"
@@ -55,13 +55,14 @@ GAVE_UP = "gave up waiting for a free slot"
 
 
 class Slot(msgspec.Struct, frozen=True, kw_only=True):
-    """One position in a round, and its member.
+    """The record of one provider in one round.
 
-    `gone` says why the member was dropped (unreached, silent, refused ...), and is empty while it holds the position.
-    `came_back` is set once the member was offline and its timeouts have restarted. `reported` is set once the ledger
-    was told that the member contradicted itself. An enclave last gave valid evidence at `vouched_ms`, and has left
-    `unanswered` challenges since. A reveal that needs a proof is `unchecked` until its `statement` is proved, and stays
-    so if it is `refuted`. A member that `is_repeating` a crashed run, to find its bill, gets more time.
+    `gone` is the reason why the provider was dropped (such as "silent"), or empty while it holds its position.
+    `came_back` is set once it has reconnected and its timeouts have restarted. `reported` is set once its conflicting
+    commitments were reported to the ledger. `vouched_ms` is the time of its enclave's last valid attestation, and
+    `unanswered` counts the challenges since. `unchecked` holds a reveal until its proof is verified, which sets
+    `statement`; an invalid proof sets `refuted` instead. `is_repeating` gives the provider more time while it reruns a
+    crashed program to measure the fuel for its bill.
     """
 
     member: NodeId
@@ -69,7 +70,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     probed_ms: Millis
     heard_ms: Millis
     asked_ms: Millis = Millis(0)
-    """As `assigned_ms`, but it stays when the timeouts restart."""
+    """The time of the first assignment. Unlike `assigned_ms`, it is not reset when the timeouts restart."""
     ack: Signed | None = None
     started_ms: Millis = Millis(0)
     commit: Signed | None = None
@@ -105,9 +106,9 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
 class Round(msgspec.Struct, frozen=True, kw_only=True):
     """One round of a job.
 
-    `width` is its current number of positions: K, or with proof `rerun` one, and two once its claim was selected for a
-    re-run. The first `drawn` of `slots` came from the draw, and replacements follow them. `enough_ms` is the time at
-    which enough members had committed to decide the job.
+    `width` is its current number of positions: the job's number of replicas or, under the proof method `rerun`, one
+    until the result is selected for a rerun and then two. The first `drawn` of `slots` are the original members, and
+    substitutes follow. `enough_ms` is the time at which enough members had committed to decide the job.
     """
 
     number: int
@@ -127,7 +128,7 @@ class Round(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Wrap(msgspec.Struct, frozen=True):
-    """The input key, wrapped for one member by the client."""
+    """The job's input key, which the client has encrypted (wrapped) for one provider."""
 
     member: NodeId
     sealed: bytes
@@ -152,13 +153,13 @@ class Note(msgspec.Struct, frozen=True):
 class JobState(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that a restarted node needs to continue a job.
 
-    `stage` selects the handlers in the table of `lifecycle`. `ending` is how the protocol will end, and how it ended
-    once `ended_ms` is set; `state` also considers how the program ended. `begun` is set once a member has started the
-    program. `secret` (32 bytes) never leaves the node; salts and the choice of re-runs are derived from it.
+    `stage` selects the handlers in `lifecycle.TABLE`. `ending` is the planned final state, which is definite once
+    `ended_ms` is set; the property `state` also considers how the program ended. `begun` is set once a member has
+    started the program. `secret` (32 bytes) never leaves the node; salts and the choice of reruns are derived from it.
     `acknowledged` has the digests of the results that count as delivered.
 
-    If a channel pays, `escrow` proves that the channel was opened, `offer` is that of its payee, and `voucher` replaces
-    the settlement. The payees of the `passed` channels have failed the job, the last one at `moved_ms`.
+    If a payment channel pays, `escrow` proves that it was opened, `offer` is its provider's offer, and `voucher`
+    replaces the settlement. `passed` lists the channels whose providers failed the job, the last one at `moved_ms`.
     """
 
     job: Signed
@@ -210,7 +211,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     def accepted(self) -> Vote | None:
         """The accepted outcome of the ended job, or None if it has none.
 
-        With one, the job has a result and a log, also if its program failed.
+        A job with an accepted outcome has a result and a log, even if its program failed.
         """
         return self.verdict.vote if self.verdict and self.ended_ms and self.ending == "completed" else None
 
@@ -366,10 +367,9 @@ def _compute_draw_order(roster: Roster, agreement: bytes, beacon: bytes) -> tupl
 
 
 class Matched(msgspec.Struct, frozen=True):
-    """Enough offers fit. The event has the agreement, the roster (none for a contract call, whose members the ledger
-    names), and the excluded nodes. If the offers respond to an `ask`, the ledger needs to see these `answers`. If a
-    channel pays, `offer` is that of its payee.
-    """
+    """Enough offers fit the job. `roster` lists the candidates, and is None for a contract call, whose members the
+    ledger picks. `removed` has a history line for each excluded node. If the job requested bids (`ask`), `answers` has
+    the signed bids, which the ledger must verify. If a payment channel pays, `offer` is its provider's offer."""
 
     agreement: Agreement
     roster: Roster | None
@@ -380,8 +380,8 @@ class Matched(msgspec.Struct, frozen=True):
 
 
 class Unmatched(msgspec.Struct, frozen=True):
-    """No agreement is possible now. The event has the name of the error, and the nodes that were left out. If it
-    `is_final`, waiting does not help."""
+    """Too few offers fit the job. `error` names the error class, and `removed` has a history line for each excluded
+    node. `is_final` means that waiting will not help."""
 
     error: str
     detail: str
@@ -390,7 +390,7 @@ class Unmatched(msgspec.Struct, frozen=True):
 
 
 class Opened(msgspec.Struct, frozen=True):
-    """The ledger opened the escrow. `agreement` is the node's own agreement as it signed it."""
+    """The ledger opened the escrow. `agreement` is the job's agreement with this node's signature."""
 
     event: EscrowOpened
     proof: Proven
@@ -398,20 +398,20 @@ class Opened(msgspec.Struct, frozen=True):
 
 
 class Covered(msgspec.Struct, frozen=True):
-    """The opening of the channel that pays for the job, and the node's own agreement as it signed it."""
+    """A payment channel has reserved the job's money. `proof` shows that the channel was opened on the ledger."""
 
     proof: Proven
     agreement: Signed
 
 
 class Paid(msgspec.Struct, frozen=True):
-    """The channel's sum now includes this job."""
+    """This node has issued the voucher that pays for the job through its payment channel."""
 
     voucher: Voucher
 
 
 class Wrapped(msgspec.Struct, frozen=True):
-    """The client wrapped the input key for every member that may be asked, or whose enclave gave `evidence`."""
+    """The client has encrypted the input key for each provider that may be assigned, or for each attested enclave."""
 
     wraps: tuple[Wrap, ...]
     evidence: tuple[MemberEvidence, ...] = ()
@@ -424,9 +424,8 @@ class Stored(msgspec.Struct, frozen=True):
 
 
 class ProofHeld(msgspec.Struct, frozen=True):
-    """The proof of the claim is valid, and yields this result and log. Without a `statement`, the run is too long for a
-    proof.
-    """
+    """A provider's proof is valid, and yields this result and log. `statement` is None if the run is too long to
+    prove."""
 
     opening: Opening
     statement: StarkStatement | None
@@ -443,7 +442,8 @@ class ProofRefuted(msgspec.Struct, frozen=True):
 
 
 class OwnRunEnded(msgspec.Struct, frozen=True):
-    """The node's own run has ended. Without a `body`, it was stopped, or `refusal` says why it could not begin."""
+    """The node's own run has ended. `body` is None if it was stopped or could not start; `refusal` explains the
+    latter."""
 
     body: ClaimBody | None = None
     refusal: str = ""
@@ -454,10 +454,9 @@ class CancelAsked(msgspec.Struct, frozen=True):
 
 
 class Tick(msgspec.Struct, frozen=True):
-    """Time has passed. `heard` has the time of each peer's last message of any kind. The `departed` peers have
-    announced their shutdown. While the node cannot reach the ledger, `island` has the peers that it still reaches.
-    `peers` has them at all times, if they are known.
-    """
+    """The job's timer has fired. `heard` has the time of each peer's last message of any kind. The `departed` peers
+    have announced their shutdown. `peers` are the reachable peers, if known. `island` has the same peers, but is set
+    only while the ledger is unreachable."""
 
     heard: dict[NodeId, Millis]
     departed: frozenset[NodeId] = frozenset()
@@ -466,7 +465,7 @@ class Tick(msgspec.Struct, frozen=True):
 
 
 class Returned(msgspec.Struct, frozen=True):
-    """A peer has come back. It may have died, and then it has forgotten everything that it had not committed to."""
+    """A peer is online again. If it crashed, it has lost all work to which it had not yet committed."""
 
     peer: NodeId
 
@@ -509,13 +508,12 @@ def has_no_use_for(state: JobState, member: NodeId) -> bool:
     return bool(state.ended_ms) or any(slot.member == member and slot.gone for slot in slots)
 
 
-# Changes of the state, for the handlers
+# Helpers with which the handlers update the state
 
 JobStep: TypeAlias = tuple[JobState, tuple[Effect, ...]]
 
 
 def replace(state: JobState, **changes: Any) -> JobState:
-    """Return a copy of the job's state with the fields in `changes` replaced."""
     return msgspec.structs.replace(state, **changes)
 
 
