@@ -127,12 +127,12 @@ def _build_round_record(past: Round, own: Sequence[Signed]) -> RoundRecord:
 
     Providers are listed in the order of their assignment, and reveals in the order of the RoundClose.
     """
-    asked = {_read_round_and_member(signed): signed for signed in own if signed.noun == "assignment"}
+    assignments = {_read_round_and_member(signed): signed for signed in own if signed.noun == "assignment"}
     closes = {decode(signed.body, RoundClose).round: signed for signed in own if signed.noun == "round_close"}
     aborts = {decode(signed.body, RoundAbort).round: signed for signed in own if signed.noun == "round_abort"}
     return RoundRecord(
         round=past.number,
-        assignments=tuple(asked[past.number, slot.member] for slot in past.slots),
+        assignments=tuple(assignments[past.number, slot.member] for slot in past.slots),
         acks=tuple(slot.ack for slot in past.slots if slot.ack),
         commits=tuple(slot.commit for slot in past.slots if slot.commit),
         close=closes.get(past.number),
@@ -167,8 +167,8 @@ def _attach_keys(draft: Receipt, keys: KeptKeys) -> Receipt:
     by_node = map_keys_to_accounts(keys.bundles, keys.replaced)
     by_digest = {value_digest(stamp): stamp for stamp in keys.stamps}
     try:
-        used = tuple(sorted((by_node[signer] for signer in sorted({item.signer for item in signed})), key=node_id))
-        under = tuple(by_digest[key] for key in sorted({item.stamp for item in signed}))
+        bundles = tuple(sorted((by_node[signer] for signer in sorted({item.signer for item in signed})), key=node_id))
+        stamps = tuple(by_digest[key] for key in sorted({item.stamp for item in signed}))
     except KeyError as missing:
         raise NotFinished(
             f"the receipt needs the key bundle or batch signature {missing.args[0].hex()[:16]}, which this node does "
@@ -176,4 +176,4 @@ def _attach_keys(draft: Receipt, keys: KeptKeys) -> Receipt:
             field="stamps",
             fix="store the batch signature of every signed statement that is kept",
         ) from None
-    return msgspec.structs.replace(draft, bundles=used, stamps=under)
+    return msgspec.structs.replace(draft, bundles=bundles, stamps=stamps)

@@ -91,11 +91,11 @@ def _send_assignments(state: JobState, *members: NodeId, again: bool = False) ->
         job=state.job, agreement=state.agreement_signed, escrow=state.escrow, roster=state.roster, offer=state.offer
     )
     wait = state.wraps_keys and not again
-    asked: list[Effect] = []
+    effects: list[Effect] = []
     for member in members:
-        asked.append(Send(member, brief, after_save=wait))
-        asked.append(Send(member, build_assignment(state, state.current, member), after_save=wait))
-    return tuple(asked)
+        effects.append(Send(member, brief, after_save=wait))
+        effects.append(Send(member, build_assignment(state, state.current, member), after_save=wait))
+    return tuple(effects)
 
 
 def on_message(state: JobState, event: Received, now: Millis) -> JobStep:
@@ -255,12 +255,12 @@ def _abort_round(state: JobState, now: Millis) -> JobStep:
         network=state.terms.network, agreement=state.agreement_id, round=current.number, reason="too few commitments"
     )
     members = tuple(slot.member for slot in current.slots)
-    ended = tally_openings(current.number, members, {}, state.terms.proof, current.width)
-    state = with_round(state, msgspec.structs.replace(current, abort=abort, tally=ended))
+    tally = tally_openings(current.number, members, {}, state.terms.proof, current.width)
+    state = with_round(state, msgspec.structs.replace(current, abort=abort, tally=tally))
     state = note(state, now, f"round {current.number} aborted: too few commitments")
-    told = tuple(Send(slot.member, abort) for slot in current.slots if slot.commit)
+    aborts = tuple(Send(slot.member, abort) for slot in current.slots if slot.commit)
     state, effects = start_round(state, now)
-    return state, (*told, *effects)
+    return state, (*aborts, *effects)
 
 
 def replace_member(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
@@ -439,10 +439,10 @@ def _tally_round(state: JobState) -> JobState:
     """
     current = state.current
     assert current.close is not None
-    ended = tally_openings(
+    tally = tally_openings(
         current.number, current.close.members, collect_reveals(current), state.terms.proof, current.width
     )
-    return with_round(state, msgspec.structs.replace(current, tally=ended))
+    return with_round(state, msgspec.structs.replace(current, tally=tally))
 
 
 def _decide_round(state: JobState, now: Millis) -> JobStep:
@@ -462,11 +462,11 @@ def _decide_round(state: JobState, now: Millis) -> JobStep:
     # The outcome is certain, but only a member whose reveal is in the settlement is paid, so wait briefly for the rest.
     if not complete and now < (state.decided_ms or now) + compute_reveal_grace_ms(state):
         return (replace(state, decided_ms=now) if not state.decided_ms else state), ()
-    ended = tally_openings(current.number, current.close.members, opened, proof, current.width)
-    state = with_round(state, msgspec.structs.replace(current, tally=ended))
+    tally = tally_openings(current.number, current.close.members, opened, proof, current.width)
+    state = with_round(state, msgspec.structs.replace(current, tally=tally))
     if result.outcome == "accepted":
         state = restart_retry_timers(replace(state, stage="delivering", stage_ms=now), now)
-        state = note(state, now, f"{len(ended.agreed)} of {current.width} claims agree")
+        state = note(state, now, f"{len(tally.agreed)} of {current.width} claims agree")
         return endings.complete_if_delivered(state, now)
     return _end_round_without_quorum(state, now)
 
@@ -480,12 +480,12 @@ def _end_round_without_quorum(state: JobState, now: Millis) -> JobStep:
     current = state.current
     opened = collect_reveals(current)
     failures = {opening.body.vote.status for opening in opened.values() if vote_of(opening) is None}
-    ended = current.tally
-    assert ended is not None
+    tally = current.tally
+    assert tally is not None
     is_short = method_of(state.terms.proof).is_proved  # a provable run is short, so only a faulty machine makes it fail
-    if opened and not is_short and len(ended.failed) == len(opened) and (failure := common_failure(failures)):
+    if opened and not is_short and len(tally.failed) == len(opened) and (failure := common_failure(failures)):
         return endings.fail_with_status(state, failure, now)
-    state = note(state, now, f"round {current.number} ended without a quorum ({ended.outcome})")
+    state = note(state, now, f"round {current.number} ended without a quorum ({tally.outcome})")
     return start_round(state, now)
 
 
@@ -618,13 +618,13 @@ def _resend_unanswered(state: JobState, heard: Mapping[NodeId, Millis], now: Mil
     for slot in current.live:
         if now < slot.probed_ms + PROBE_MS:
             continue
-        again = _build_retry(state, slot)
-        wordless = (now - slot.assigned_ms) // PROBE_MS % (PROBES_WITHOUT_WORDS + 1)
-        if wordless and _is_at_work(state, slot, heard, now):
+        retry = _build_retry(state, slot)
+        may_skip = (now - slot.assigned_ms) // PROBE_MS % (PROBES_WITHOUT_WORDS + 1)
+        if may_skip and _is_at_work(state, slot, heard, now):
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
-        elif again:
+        elif retry:
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
-            effects.extend(again)
+            effects.extend(retry)
     return with_round(state, current), tuple(effects)
 
 
@@ -636,8 +636,8 @@ def _is_at_work(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now
 
     `heard` has the time of each peer's last message. Times are Unix milliseconds on the node's clock.
     """
-    over = slot.started_ms and now > compute_commit_deadline(state, slot)
-    return slot.ack is not None and slot.commit is None and not over and now < slot.last_heard(heard) + PROBE_MS
+    is_overdue = slot.started_ms and now > compute_commit_deadline(state, slot)
+    return slot.ack is not None and slot.commit is None and not is_overdue and now < slot.last_heard(heard) + PROBE_MS
 
 
 def on_member_returned(state: JobState, member: NodeId, now: Millis) -> JobStep:
@@ -698,13 +698,13 @@ def next_tick_ms(state: JobState) -> Millis:
         return Millis(1 << 62)
     slots = state.current.slots if state.stage == "stopping" else state.current.live
     every_ms = STOP_PROBE_MS if state.stage == "stopping" else PROBE_MS
-    due = min((slot.probed_ms + every_ms for slot in slots if is_awaited(state, slot)), default=1 << 62)
+    due_ms = min((slot.probed_ms + every_ms for slot in slots if is_awaited(state, slot)), default=1 << 62)
     if state.stage == "round":
-        due = min(due, compute_patience_end(state))
+        due_ms = min(due_ms, compute_patience_end(state))
     if state.stage == "opening":
-        due = min(due, compute_reveal_deadline(state))
-        due = min(due, state.decided_ms + compute_reveal_grace_ms(state)) if state.decided_ms else due
-    return Millis(due)
+        due_ms = min(due_ms, compute_reveal_deadline(state))
+        due_ms = min(due_ms, state.decided_ms + compute_reveal_grace_ms(state)) if state.decided_ms else due_ms
+    return Millis(due_ms)
 
 
 def _restart_member_timeouts(slot: Slot, now: Millis) -> Slot:

@@ -30,8 +30,8 @@ def list_spare_members(state: JobState) -> list[NodeId]:
     if state.settlement is not None:
         return []
     former = frozenset(slot.member for past in state.rounds[:-1] for slot in past.slots)
-    asked = {slot.member for slot in state.current.slots}
-    return [member for member in _list_eligible_members(state, former) if member not in asked]
+    assigned = {slot.member for slot in state.current.slots}
+    return [member for member in _list_eligible_members(state, former) if member not in assigned]
 
 
 def may_withdraw(state: JobState, slot: Slot) -> bool:

@@ -83,8 +83,8 @@ def on_tick(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     """
     if now < next_tick_ms(state):
         return state, ()
-    arrived = {one.member for one in state.arrivals if one.stored}
-    votes = {one.body.vote for one in _list_split_voters(state) if one.member in arrived}
+    arrived = {item.member for item in state.arrivals if item.stored}
+    votes = {item.body.vote for item in _list_split_voters(state) if item.member in arrived}
     if len(votes) > 1 or now >= phase_deadline(state):
         return endings.reject_split_vote(state, now)
     return replace(state, decided_ms=now), _build_fetches(state)
