@@ -1,1 +1,1 @@
-"""Privacy tiers: how an input is opened for a run, and its result sealed. `tier` is the interface of `tiers/`."""
+"""Privacy tiers, which encrypt a job's input and result. `tier.py` defines the interface that `tiers/` implements."""

@@ -1,4 +1,4 @@
-"""Makes the body of a claim from an execution. Every tier uses this code."""
+"""Builds the body of a provider's claim from the outcome of its run. Every privacy tier uses this code."""
 
 from __future__ import annotations
 
@@ -15,20 +15,24 @@ MEMORY_BUCKET_MIN = 1 << 20
 
 
 def bucket(amount: int, least: int) -> int:
-    """`amount` rounded up to a power of two, at least `least`. The exact usage of a private run would reveal something
-    about its data (R15)."""
+    """Return `amount` rounded up to a power of two that is at least `minimum`. Zero stays zero.
+
+    The exact resource usage of a private run would reveal something about its data (protocol R15).
+    """
     return max(least, 1 << max(0, amount - 1).bit_length()) if amount else 0
 
 
 def fine_bucket(amount: int) -> int:
-    """`amount` rounded up to one of eight steps between two powers of two, so by at most an eighth."""
+    """Return `amount` rounded up to one of eight steps between two powers of two, so by at most an eighth."""
     step = max(1, bucket(amount, 1) // 16)
     return -(-amount // step) * step
 
 
 def plain_outcome(execution: Execution) -> tuple[bytes, bytes]:
-    """The canonical bytes of output and log, from which tags are computed. An array whose elements all ended has them
-    packed."""
+    """Return the canonical, unencrypted encodings of a run's output and log. Members vote on hashes (tags) of these.
+
+    For an array job whose elements have all ended, each encoding contains all elements.
+    """
     if execution.ends:
         ends = execution.ends
         outcomes = tuple(ElementOutcome(str(end.status), end.exit_code, end.output, end.files) for end in ends)
@@ -42,7 +46,7 @@ def plain_outcome(execution: Execution) -> tuple[bytes, bytes]:
 def claim(
     execution: Execution, tags: tuple[Digest, Digest], blobs: tuple[bytes, bytes], *, has_fine_time: bool = False
 ) -> ClaimBody:
-    """The body of the claim. `tags` and `blobs` belong to result and log, in this order."""
+    """Return the body of the claim about `execution`. `tags` and `blobs` are pairs, for the result and for the log."""
     vote = Vote(
         status=str(execution.status),
         tag=tags[0],

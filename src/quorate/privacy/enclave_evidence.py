@@ -1,8 +1,8 @@
-"""What the evidence of a member's enclave binds, and how client, node and the reader of a receipt verify it.
+"""Binds the attestation evidence of a member's enclave to a job, and verifies it for clients, nodes and receipts.
 
-The report binds the enclave's key, the job's program, and a digest of agreement, member and either a nonce or a claim.
-The two digests have different domains, so no nonce can make an enclave vouch for a claim. Evidence is judged at the
-time that the job states, so that it gives the same answer to everybody and at any later time.
+The attestation report covers the enclave's key, the job's program, and a digest of the agreement, the member and either
+a nonce or a claim. Nonces and claims use different hash domains, so no crafted nonce can make an enclave attest to a
+claim. Evidence is verified as of the job's start time, so that everybody gets the same result at any later time.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 def binding_of(
     agreement: Digest, member: NodeId, about: bytes | ClaimBody, key: bytes, program: Digest
 ) -> ReportBinding:
-    """`about` is a nonce, or the claim of final evidence."""
+    """Return the values that an attestation report must cover. `about` is a nonce, or the claim after the run."""
     domain, said = ("enclave nonce", about) if isinstance(about, bytes) else ("enclave claim", encode(about))
     return ReportBinding(digest(domain, agreement, member, said), key, program)
 
@@ -37,9 +37,12 @@ def binding_of(
 def verified(
     core: JobCore, agreement: Digest, member: NodeId, found: MemberEvidence, rules: EvidencePolicy | None = None
 ) -> Measured:
-    """Raises EvidenceRefused unless the code that the job demands has made `found`, for this place and program. The
-    caller compares its nonce or its claim. `rules` are those of a user, and refuse more."""
-    # Imported here, so that a process that sees no enclave starts without the parser of certificates.
+    """Verify the evidence `found` for this agreement, member and program, and return what it attests.
+
+    Raises EvidenceRefused unless it comes from the enclave code that the job requires. `rules` adds a user's own
+    restrictions. The caller must still check the nonce or the claim in the evidence.
+    """
+    # Imported late, so that a process that never handles an enclave does not load the certificate parser.
     from quorate.attestation.families import verify
     from quorate.attestation.policy import EvidencePolicy
 
@@ -60,7 +63,7 @@ def verified(
         )
     policy = dataclasses.replace(
         rules or EvidencePolicy(),
-        allow=frozenset(() if launches else core.demands.allow),  # a receipt would not show a debug mode
+        allow=frozenset(() if launches else core.demands.allow),  # no debug mode on hardware: receipts hide it
         binding=binding_of(agreement, member, found.claim or found.nonce, found.key, core.program.digest),
         measurements=frozenset(launches or {core.demands.enclave_code}),
     )
@@ -68,5 +71,5 @@ def verified(
 
 
 def vouched_body(final: MemberEvidence) -> ClaimBody | None:
-    """The whole claim for which this evidence vouches. None if it is not final."""
+    """Return the claim in this evidence, completed with the evidence's digest, or None if it contains no claim."""
     return final.claim and replace(final.claim, evidence=value_digest(final))

@@ -61,7 +61,7 @@ def open_module_keys(job: Job, secret: InputSecret | None) -> tuple[bytes, ...]:
     if not job.core.sealed_modules:
         return ()
     try:
-        require_sealable(job)  # the requester's node may have left this out
+        require_sealable(job)  # the requester's node may have skipped this check
     except InvalidField as fault:
         raise BadSeal(fault.message, field=fault.field) from None
     assert secret is not None
@@ -75,7 +75,7 @@ def decrypt_modules(program: Program, keys: Sequence[bytes], blobs: Sequence[byt
     for position, key in enumerate(keys, len(modules) - len(keys)):
         name, ciphertext = modules[position]
         code = open_chunks(key, ciphertext, _MODULE)
-        # Without this check, a requester could get a receipt that names another program than the one that ran.
+        # Without this check, a requester could get a receipt that names a different program from the one that ran.
         if blob_digest(code) != name:
             raise BadCommitment("the sealed program is not the one that the job names", field="program")
         modules[position] = Module(name, code)

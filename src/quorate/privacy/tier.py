@@ -1,7 +1,8 @@
-"""A privacy tier says who can read the data of a job. Each one is a file in `privacy/tiers/`.
+"""The interface of a privacy tier, which decides who can read a job's data. `privacy/tiers/` implements it.
 
-A tier has three sides. The owner's client seals the input and opens the result. A member opens the input and seals the
-result. Everybody else checks what can be checked without keys. Other code asks the tier; it never asks for its name.
+A tier has three sides. `OwnerSide` runs in the requester's client, and encrypts (seals) the input and decrypts (opens)
+the result. `MemberSide` runs at a provider, and does the reverse. `PublicSide` has the checks that need no keys. Other
+code uses the tier's methods and flags, and never branches on its name.
 """
 
 from __future__ import annotations
@@ -33,20 +34,23 @@ from quorate.model.units import Digest, JobId, NodeId
 
 OutputPart = Literal["result", "log"]
 OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]
-"""Opens the copy that a member has delivered. Returns its plain bytes and their tag. Raises BadSeal."""
+"""Decrypts a member's copy of a result or log. Returns the plaintext and its tag (its hash in votes). Raises
+BadSeal."""
 OpenLive = Callable[[Digest, NodeId, bytes], bytes]
-"""Opens what a member of an agreement has sent during its run. Raises BadSeal."""
+"""Decrypts the progress or live log that a member sent during its run. Raises BadSeal."""
 
 
 @lru_cache(maxsize=4)
 def _own_job(body: bytes) -> Job:
-    """Opening one result asks for its job five times."""
+    """Decode a job, with a cache because decrypting one result needs the job five times."""
     return decode(body, Job)
 
 
 class JobKeys(NamedTuple):
-    """The secrets of one private job. `body` is the job as it was signed. `input_secret` is the content key and the
-    salt; it is empty for somebody who was only granted the result."""
+    """The secrets of one private job. `body` is the encoded job as it was signed.
+
+    `input_secret` has the content key and the salt, and is empty for a reader who was only granted the result.
+    """
 
     body: bytes
     input_secret: bytes
@@ -85,8 +89,11 @@ class CoreKeys(NamedTuple):
 
 
 class SealedJob(NamedTuple):
-    """A job that is ready to be signed. `blobs` has its input as it is sent: ciphertext, the sealed parts, or the
-    plain bytes of a public job. A public job has no keys. The node keeps `kept` for the owner's vault."""
+    """A job that is ready to be signed.
+
+    `blobs` has the input as it is sent: ciphertext, encrypted shares, or the plaintext of a public job. `keys` is None
+    for a public job. `kept` is the input secret as protected by the owner's vault; the node stores it for the owner.
+    """
 
     job: Job
     job_id: JobId
@@ -97,8 +104,11 @@ class SealedJob(NamedTuple):
 
 
 class Place(NamedTuple):
-    """The place of a run: the executor, its seal key, and the agreement. Where each member has its own input,
-    `number` is its place in the draw, from 1 on, and `program` says whose inputs are in it."""
+    """Identifies one member's run of a job: the member, the agreement, and the member's decryption key.
+
+    In a job on secret shares, `number` is the member's position in the draw, counted from 1, and `program` is the job's
+    program, which lists the data owners if there are several.
+    """
 
     member: NodeId
     agreement: Digest
@@ -108,8 +118,10 @@ class Place(NamedTuple):
 
 
 class OpenedInput(NamedTuple):
-    """The plaintext input for the guest, and the secret that came with it (None for a public job). A member of a
-    session also gets the key of the votes, and a seed for each peer, by the peer's number."""
+    """The plaintext input for the guest, and the secret that came with it (None for a public job).
+
+    In a job on secret shares, `tag_key` is the key for the tags in votes, and `seeds` has a seed by peer number.
+    """
 
     plaintext: bytes
     secret: InputSecret | None
@@ -118,7 +130,7 @@ class OpenedInput(NamedTuple):
 
 
 class Sealed(NamedTuple):
-    """The body of the claim about an execution, and the two blobs that it names."""
+    """The body of a member's claim, and the result and log blobs whose digests it contains."""
 
     body: ClaimBody
     result: bytes
@@ -126,8 +138,11 @@ class Sealed(NamedTuple):
 
 
 class PlanInputs(msgspec.Struct, frozen=True):
-    """The plain input of a session, before it is dealt: the plan, and each of its inputs as little-endian integers of
-    64 bits. It never leaves the client. With several owners, `of_owners` has their sealed parts for each place."""
+    """The input of a job on secret shares before it is split into shares. It never leaves the client.
+
+    `arrays` has each input of the `plan` as little-endian 64-bit integers. With several data owners, `of_owners` has
+    their encrypted shares for each member.
+    """
 
     plan: bytes
     arrays: tuple[bytes, ...]
@@ -135,7 +150,7 @@ class PlanInputs(msgspec.Struct, frozen=True):
 
 
 class Dealing(NamedTuple):
-    """What the owner knows about a session: the seed of its shares, the seed of each pair of places, and the parts."""
+    """The owner's secrets in a job on shares: the seed of the shares, a seed per pair of members, and their inputs."""
 
     seed: bytes
     pair_seeds: dict[tuple[int, int], bytes]
@@ -143,92 +158,98 @@ class Dealing(NamedTuple):
 
 
 class OwnerSide(Protocol):
-    """What the requester's client does. `blank_keys` stand for the real keys in a quote."""
+    """The steps of the requester's client. `blank_keys` are placeholders for the real keys in a price quote."""
 
     blank_keys: CoreKeys
 
     def seal(
         self, core_with: Callable[[CoreKeys], JobCore], plaintext: bytes, seeds: JobSeeds, draw: RandomBytes
     ) -> SealedJob:
-        """Makes the job, with a new content key each time (protocol message 2)."""
+        """Encrypt the input with a new content key, and build the job (protocol message 2)."""
 
     def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
-        """What the member in place `number` of a verified draw needs to open the input (protocol message 4)."""
+        """Return the encrypted input key for member `number` of a verified draw (protocol message 4)."""
 
     def input_in(self, job: Job, keys: JobKeys | None, blob: bytes) -> bytes:
-        """The plain input, for a second run. Only jobs without a word of `privacy` need it."""
+        """Return the plaintext of the input, in order to rerun the job. Only tiers with an empty `privacy` need
+        this."""
         raise InvalidField(
             "the input of this job cannot be read back, because its privacy tier does not support that", field="job"
         )
 
     def opener(self, outcome: Outcome, keys: JobKeys | None) -> OpenCopy:
-        """Raises WrongKey if `keys` are not those of the job (protocol message 10)."""
+        """Return the function that decrypts results (protocol message 10). Raises WrongKey for another job's keys."""
 
     def live_opener(self, keys: JobKeys | None) -> OpenLive: ...
 
     def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
-        """The secrets of a session, and what its sealed parts `blobs` hold. Raises a PeerError for a wrong blob."""
+        """Return the secrets of a job on shares, with its input `blobs` decrypted. Raises a PeerError for a bad
+        blob."""
         raise InvalidField(
             "the members of this job did not compute on shares, so there is no secret-shared input to reconstruct",
             field="job",
         )
 
     def share_in(self, keys: JobKeys, number: int, output: Output) -> bytes:
-        """The share of the result. Raises a PeerError unless the member at this place has made `output`."""
+        """Return the share of the result in `output`. Raises a PeerError unless member `number` produced it."""
         raise InvalidField(
             "the members of this job did not compute on shares, so its result has no secret shares to read", field="job"
         )
 
 
 class MemberSide(Protocol):
-    """What a provider does before and after a run (protocol messages 6 and 7)."""
+    """The steps of a provider before and after a run (protocol messages 6 and 7)."""
 
     def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
-        """Raises BadSeal or BadCommitment if the input is not what the job has committed to."""
+        """Decrypt the input. Raises BadSeal or BadCommitment if it does not match the job's commitments."""
 
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed: ...
 
     def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
-        """Progress or a part of the live log, as it is sent."""
+        """Return progress or a part of the live log in the form in which it is sent."""
 
     def self_test(self, draw: RandomBytes) -> bool:
-        """Whether the tier works on this machine."""
+        """Return whether the tier works on this machine."""
 
 
 class PublicSide(Protocol):
-    """What nodes and readers of a receipt can check."""
+    """The checks that nodes and readers of a receipt can make without any secret key."""
 
     def admit(self, job: Job) -> None:
-        """Raises InvalidField if no member could work with the job's keys or input."""
+        """Raise InvalidField if no member could work with the job's keys or input."""
 
     def verify(self, job: Job) -> None:
-        """Raises a PeerError if a proof in the job is wrong."""
+        """Raise a PeerError if a proof in the job is invalid."""
 
     def require_options(self, core: JobCore) -> None:
-        """Raises a UserError for an option that this tier cannot honour."""
+        """Raise a UserError for an option that this tier does not support."""
         return
 
     def session(self, core: JobCore, program: bytes) -> SessionQuote | None:
-        """What the members will exchange, or None if each runs alone. Raises a QuorateError if `program` is not that of
-        the job, or if they cannot run it."""
+        """Return an estimate of the traffic between the members, or None if each member runs alone.
+
+        Raises a QuorateError if `program` does not belong to the job, or if the members cannot run it.
+        """
         return None
 
     def owners(
         self, core: JobCore, program: bytes, wraps: Sequence[bytes] = (), wording: Wording = SHOWN
     ) -> tuple[str, ...]:
-        """Who owns the data and who learns the answer, if there are several owners. The members got `wraps`."""
+        """Return lines that name the data owners and who learns the result, if the job has several owners.
+
+        `wraps` has the encrypted keys that the members received.
+        """
         return ()
 
     def unfit(self, offer: Offer) -> str:
-        """Why the provider cannot serve this tier, or an empty text. The text continues "the provider ..."."""
+        """Return why the provider cannot serve this tier, as the rest of "the provider ...", or an empty string."""
 
     def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
-        """The tag of `output` in a vote. `disclosed` is the key that the owner gave the reader. Raises a PeerError if
-        it is wrong."""
+        """Return the hash of `output` in a vote. Raises a PeerError if `disclosed`, a key from the owner, is wrong."""
 
 
 class TierCells(NamedTuple):
-    """The cells of a tier in the table of all tiers. Keep them short."""
+    """A tier's row in the table that compares all tiers. Keep the texts short."""
 
     sees: str
     one_dishonest: str
@@ -238,32 +259,36 @@ class TierCells(NamedTuple):
 
 
 class TierWords(NamedTuple):
-    """What people are told. A receipt carries frozen copies of some (`model/sentences/frozen_sentences.py`), so all may
-    be reworded."""
+    """The texts that describe a tier to users.
+
+    All may be reworded, because receipts use frozen copies (`model/sentences/frozen_sentences.py`).
+    """
 
     summary: str
-    """For lists of all tiers."""
+    """The description in lists of all tiers."""
     compared: TierCells
     note: str
-    """For the command line, when a job is submitted: who can read what was sent. It may have the place
-    `{providers}`."""
+    """Who can read the data, as the command line prints it at submission. May contain the placeholder `{providers}`."""
     who_sees: str
     asked: str
-    """How many members saw the job. It has the places `{asked}` and `{drawn}`."""
+    """How many members saw the job, with the placeholders `{asked}` and `{drawn}`."""
     dispute: str
-    """What happens if a wrong result was accepted (R12)."""
+    """The consequences if a wrong result was accepted (protocol R12)."""
     others_see: tuple[str, ...] = ()
     caveats: tuple[str, ...] = ()
     split: str = ""
-    """For the receipt of a session. It has the place `{operators}`."""
+    """The receipt's sentence about a job on secret shares, with the placeholder `{operators}`."""
     warning: str = ""
     """The first line that the command line prints about such a job."""
 
 
 class Tier(NamedTuple):
-    """A job asks for this tier with `level` and `privacy`. If the tier `wraps_keys`, the job waits after the draw until
-    the client has given each member its key, and only those members can read the input. The client needs the `results`
-    of so many members. A provider offers the words of `privacy` if its self-test has shown the `capability`."""
+    """A privacy tier, which a job selects with its `level` and `privacy` fields.
+
+    If `wraps_keys` is set, the job waits after the draw until the client has encrypted the input key for each member,
+    and only those members can read the input. `results` is the number of members whose results the client needs. A
+    provider offers the tier if its self-test has confirmed the `capability`.
+    """
 
     name: str
     level: Level
@@ -276,17 +301,17 @@ class Tier(NamedTuple):
     results: int = 1
     capability: str = ""
     enclave: str = ""
-    """The family of the enclave in which the member's side runs, or empty. The client then wraps only for keys that
-    evidence vouches for, and each claim needs final evidence (`privacy/enclave_evidence.py`)."""
+    """The family of the enclave in which `member` runs, or empty. With an enclave, the client encrypts only to attested
+    keys, and each claim needs attestation evidence (`privacy/enclave_evidence.py`)."""
     consumer_class: str = "Minimal"
-    """The least device class of a node that takes such a job from its user."""
+    """The lowest device class that the requester's node must have to accept such a job."""
     is_split: bool = False
-    """Whether the job is the middle of a model."""
+    """Whether the job runs only the middle layers of a model."""
     follows_shares: bool = False
-    """Whether the client first runs a job on shares. No job names such a tier: see `CHAINS`."""
+    """Whether the client first runs a job on shares. Only users select such a tier, not jobs: see `tiers.CHAINS`."""
     step_ms: int = 0
-    """If not 0, the job hides its usage. Clients send such jobs only at multiples of this time. A member tells nothing
-    during the run, and answers after a multiple of it."""
+    """If not 0, the job hides its timing: clients submit only at multiples of this interval, and a member sends no
+    progress and delays its result to a multiple of it."""
 
     @property
     def simulated(self) -> tuple[str, ...]:
@@ -294,12 +319,15 @@ class Tier(NamedTuple):
 
     @property
     def returns_large_files(self) -> bool:
-        """Whether a result can have large files. Their size is visible, and the member's node seals them, so no tier
-        that promises more than sealing allows them."""
+        """Whether a result can have large files. Tiers that promise more than `sealed` do not allow them, because their
+        size is visible and the member's node encrypts them."""
         return not self.privacy
 
     @property
     def is_joint(self) -> bool:
-        """Whether the members compute together, each on its own part of the input. They are then of different
-        neighbourhoods. There is one round and no reserve, because no part may go to a second member."""
+        """Whether the members compute together, each on its own share of the input.
+
+        They are then drawn from different neighbourhoods (groups of related operators). There is one round and no
+        reserve member, because no share may go to a second member.
+        """
         return self.results > 1

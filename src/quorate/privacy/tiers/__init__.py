@@ -1,6 +1,6 @@
 """The registry of privacy tiers. To add a tier, write its file and add it to `TIERS`.
 
-A job that asks for a tier that is not here is refused. It never gets a weaker one.
+A job that requests an unlisted tier is rejected, and never falls back to a weaker one.
 """
 
 from __future__ import annotations
@@ -20,24 +20,24 @@ from quorate.privacy.tiers.split import after_shares, split_over
 
 TIERS = (OPEN, SEALED, PADDED, SHARES, ENCLAVE, split_over(SEALED), split_over(ENCLAVE))
 CHAINS = (after_shares(split_over(SEALED)),)
-"""A user can name these too. Each is two jobs, one after the other."""
+"""Further tiers that a user can select. The client runs each as two consecutive jobs."""
 COMPARED: tuple[Tier, ...] = (*TIERS, *CHAINS)
-"""The rows of the table that compares the tiers. Quote, doctor, dashboard and docs/guides/privacy/ all show it."""
+"""The rows of the comparison table in the quote, `quorate doctor`, the dashboard and docs/guides/privacy/."""
 SHOWN = (*COMPARED, HARDWARE_ENCLAVE)
-"""A table has the row of hardware only for a job that names launch measurements."""
+"""The rows including the hardware enclave, which is shown only for a job with launch measurements."""
 TITLES = ("who sees your data", "one dishonest party", "two together", "hardware", "extra work")
-"""One for each field of `TierCells`."""
+"""The column titles, one for each field of `TierCells`."""
 FOOTNOTE = "Except on shares, the proof method decides how many dishonest parties it takes for a wrong result."
 
 
 def tier_of(core: JobCore) -> Tier:
-    """The tier of a job. Raises PolicyRefused if it is not built."""
+    """Return the privacy tier of a job. Raises PolicyRefused if that tier is not implemented."""
     tier = tier_named(core.privacy_level, core.privacy)
     return in_hardware(tier) if core.demands.launch_measurements else tier
 
 
 def in_hardware(tier: Tier) -> Tier:
-    """What `tier` becomes in a job with launch measurements. Raises PolicyRefused unless it is the enclave."""
+    """Return the tier for a job with launch measurements. Raises PolicyRefused unless `tier` is `ENCLAVE`."""
     if tier is not ENCLAVE:
         said = f"privacy {tier.name} cannot run in enclave hardware"
         raise PolicyRefused(said, field="measurement", fix="pass --privacy enclave, or omit --measurement")
@@ -45,15 +45,17 @@ def in_hardware(tier: Tier) -> Tier:
 
 
 def tier_in_view(name: str) -> Tier:
-    """The tier that the view of a job names. A user cannot ask for hardware by this name, only by measurements."""
+    """Return the tier named in a job's status view. Unlike `tier_called`, this accepts the hardware enclave's name."""
     return HARDWARE_ENCLAVE if name == HARDWARE_ENCLAVE.name else tier_called(name)
 
 
 def tier_prices(capabilities: tuple[str, ...], per_mille: int) -> tuple[TierPrice, ...]:
-    """What an offer with these capabilities says about tiers. A simulation earns no premium, and neither does a
-    padded job, which pays for all of its fuel."""
+    """Return the tier prices for the offer of a provider with these capabilities. `per_mille` is its price factor.
+
+    The factor applies neither to a simulated enclave nor to a padded job, which already pays for all of its fuel.
+    """
     if any(family in capabilities for family in VM_FAMILIES):
-        capabilities += (ENCLAVE.capability,)  # both kinds of enclave have one word and one price in an offer
+        capabilities += (ENCLAVE.capability,)  # an offer lists hardware and simulated enclaves as one tier
     served = (tier for tier in TIERS if tier.capability in capabilities)
     return tuple(
         TierPrice(word, 1000 if tier.simulated or tier.step_ms else per_mille)
@@ -63,13 +65,15 @@ def tier_prices(capabilities: tuple[str, ...], per_mille: int) -> tuple[TierPric
 
 
 def tier_of_keys(keys: JobKeys | None) -> Tier:
-    """The tier of the job for which a client keeps `keys`."""
+    """Return the tier of the job that `keys` belong to. A job without keys is public."""
     return tier_of(keys.job.core) if keys else OPEN
 
 
 def tier_called(word: str) -> Tier:
-    """The tier that a user names. `public` and `private` mean the two tiers that hide nothing from a provider. A
-    combination is a list with commas, in any order."""
+    """Return the tier that a user's option selects. Raises PolicyRefused for an unknown name.
+
+    `public` and `private` are aliases of `none` and `sealed`. A combination is separated by commas, in any order.
+    """
     words = sorted(map(str.strip, word.split(",")))
     for tier in (*TIERS, *CHAINS):
         if words == sorted(tier.name.split(",")) or (word == tier.level and not tier.privacy):

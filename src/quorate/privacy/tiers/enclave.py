@@ -1,8 +1,10 @@
-"""Jobs in an enclave: sealed like any private job, but the input key is wrapped for a key that only the enclave has
-(docs/guides/privacy/enclaves.md). The member's side therefore runs inside the enclave.
+"""The privacy tier `enclave` (docs/guides/privacy/enclaves.md).
 
-A job that names launch measurements is for hardware (docs/adr/privacy.md). Any other is SIMULATED, and every text about
-it must say so.
+It works like `sealed`, but the input key is encrypted to a key that only the enclave has. The tier's `MemberSide`
+therefore runs inside the enclave.
+
+A job that lists launch measurements (digests of trusted machine images) runs in hardware (docs/adr/privacy.md). For any
+other job the enclave is SIMULATED, and every text about it must say so.
 """
 
 from __future__ import annotations

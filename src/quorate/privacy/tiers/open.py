@@ -1,4 +1,4 @@
-"""Public jobs: the provider and everyone else may see input and output. Tags are plain digests."""
+"""The privacy tier `none`: anyone may see the input and output. Members vote on plain digests of their results."""
 
 from __future__ import annotations
 
@@ -84,10 +84,10 @@ class OpenMember(MemberSide):
 
 class OpenPublic(PublicSide):
     def admit(self, job: Job) -> None:
-        """A public job has no keys."""
+        """Accept any job, because a public job has no keys to check."""
 
     def verify(self, job: Job) -> None:
-        """A public job has no proofs."""
+        """Accept any job, because a public job has no proofs to verify."""
 
     def unfit(self, offer: Offer) -> str:
         return ""

@@ -1,7 +1,7 @@
-"""Padded jobs are sealed jobs whose sizes, usage and price follow from their limits, and not from their data
-(docs/guides/privacy/anonymous.md).
+"""The privacy tier `padded`: a sealed job whose sizes, usage and price depend on its limits, and not on its data.
 
-Tags cover the bytes without padding, so a result is disclosed like that of any sealed job.
+The tags (the keyed hashes that members vote on) cover the bytes without padding, so the owner can disclose a result in
+the same way as for any sealed job. See docs/guides/privacy/anonymous.md.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ from quorate.privacy.tiers.sealed import SEALED, SealedMember, SealedOwner, Seal
 
 INPUT_SIZES = (64 * KIB, MIB, 16 * MIB)
 FRAME_BYTES = 4 * KIB
-"""Room for the encoding around an output. A full output of hundreds of files needs more, and is sent larger."""
+"""The allowance for encoding an output. An output at its limit with hundreds of files exceeds it, and is sent
+larger."""
 STEP_MS = 5_000
 _END = b"\x80"
 
 
 def padded(data: bytes, size: int) -> bytes:
-    """`data`, a mark, and zeros up to a multiple of `size` (ISO/IEC 7816-4)."""
+    """Return `data` followed by an end marker and zeros, up to a multiple of `size` (ISO/IEC 7816-4)."""
     return data + _END + bytes(-(len(data) + 1) % size)
 
 
@@ -66,7 +67,7 @@ class PaddedMember(SealedMember):
         return opened._replace(plaintext=unpadded(opened.plaintext))
 
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
-        """The claim is that of a run which has used up all of its limits."""
+        """Pad and encrypt the result and the log, and claim that the run used up all of its limits."""
         assert opened.secret is not None
         output, log = plain_outcome(execution)
         key = out_key(opened.secret.content_key)

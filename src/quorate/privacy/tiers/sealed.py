@@ -1,9 +1,11 @@
-"""Sealed jobs: network, ledger and the requester's node see ciphertext and commitments. The selected executors see the
-plaintext.
+"""The privacy tier `sealed`: only the selected executors see a job's plaintext (protocol R1 to R3).
 
-Every text about this tier must say that executors see the plaintext. Protocol R1 to R3 define the tier. An executor
-follows message 6: it unwraps the key, checks the key commitment and both input commitments, and then compiles and runs.
-If something does not open, the status is `input_unopenable`, and nobody is punished.
+The network, the ledger and the requester's node see ciphertext and commitments. Every text about this tier must say
+that executors see the plaintext.
+
+An executor follows protocol message 6: it unwraps (decrypts) the input key, checks the key commitment and both input
+commitments, and then compiles and runs the job. If any of these checks fails, the status is `input_unopenable`, and
+nobody is penalized.
 """
 
 from __future__ import annotations
@@ -77,8 +79,7 @@ EXECUTORS_SEE = (
 
 
 def input_info(job: Job, agreement: Digest, recipient: NodeId, seal_public: bytes) -> bytes:
-    """The context of a wrapped input key (R2). The client wraps with it, and the member must use the same one to
-    unwrap."""
+    """Return the encryption context of a wrapped input key (R2). The client and the member must use the same one."""
     return wrap_info(
         WrapInfo(
             network=job.core.network,
@@ -93,7 +94,7 @@ def input_info(job: Job, agreement: Digest, recipient: NodeId, seal_public: byte
 
 
 def output_info(job: Job, agreement: Digest, sender: NodeId, role: SealedPart) -> bytes:
-    """The context of a result or log that `sender` seals for the job's result key."""
+    """Return the encryption context of a result or log that `sender` encrypts to the job's result key."""
     return wrap_info(
         WrapInfo(
             network=job.core.network,
@@ -108,13 +109,16 @@ def output_info(job: Job, agreement: Digest, sender: NodeId, role: SealedPart) -
 
 
 def _tagged(job: Job, job_id: bytes, agreement: bytes) -> tuple[bytes, bytes]:
-    """The job and agreement that tags name. A jury names the disputed ones, so that equal outputs get equal tags."""
+    """Return the ids of the job and agreement that go into a tag, which is the keyed hash that members vote on.
+
+    A jury uses the ids of the disputed job, so that equal outputs get equal tags.
+    """
     dispute = job.core.disputes
     return (dispute.job, dispute.agreement) if dispute else (job_id, agreement)
 
 
 class HiddenInput(NamedTuple):
-    """An input as it is sent, the digest by which the job names it, and the owner's secret."""
+    """An encrypted input (`blobs`), the digest by which the job refers to it, and the secret that decrypts it."""
 
     secret: InputSecret
     digest: Digest
@@ -123,7 +127,7 @@ class HiddenInput(NamedTuple):
 
 
 class SealedOwner(OwnerSide):
-    """Makes a new content key, salt, result key and ownership key for each job."""
+    """The client's side, which uses a new content key, salt, result key and ownership key for each job."""
 
     blank_keys = CoreKeys(bytes(SEAL_PUBLIC_BYTES), bytes(POINT_BYTES))
 
@@ -163,12 +167,14 @@ class SealedOwner(OwnerSide):
         return HiddenInput(sealed.secret, sealed.ciphertext_digest, (sealed.ciphertext,))
 
     def secret_for(self, keys: JobKeys, number: int) -> bytes:
-        """What the wrap of a member holds."""
+        """Return the secret that member `number` needs to decrypt its input."""
         return keys.secret.to_bytes()
 
     def wrap(self, job: Job, keys: JobKeys, agreement: Digest, offer: Offer, number: int) -> bytes:
-        """The wrap is empty if the member's own key is unusable. That member then refuses the job, and the
-        next of the draw takes its place."""
+        """Encrypt the input secret to the key in `offer`, or return empty bytes if that key is unusable.
+
+        The member then rejects the job, and the next member of the draw replaces it.
+        """
         try:
             info = input_info(job, agreement, offer.provider, offer.seal_key)
             return wrap(offer.seal_key, self.secret_for(keys, number), info)
@@ -184,7 +190,7 @@ class SealedOwner(OwnerSide):
             raise WrongKey(
                 "the key belongs to another job", field="key", fix="use the key that the job was submitted with"
             )
-        job, seal_key, tag_key = keys.job, keys.seal_key, keys.out_key  # loading takes longer than opening a copy
+        job, seal_key, tag_key = keys.job, keys.seal_key, keys.out_key  # loaded once: it is slower than decrypting
         if seal_key.public != job.core.result_key:
             raise WrongKey(
                 "the key is not the result key of this job", field="key", fix="restore the vault from a copy"
@@ -192,7 +198,7 @@ class SealedOwner(OwnerSide):
 
         def open_copy(part: OutputPart, member: NodeId, blob: bytes) -> tuple[bytes, Digest]:
             if part == "log" and not blob:
-                plain = encode(Log(stderr=b""))  # never sealed; the tag shows whether the log was really empty
+                plain = encode(Log(stderr=b""))  # not encrypted; the tag shows whether the log was really empty
             else:
                 plain = self.unpacked(open_from(seal_key, blob, output_info(job, outcome.agreement, member, part)))
             tag_of = result_tag if part == "result" else log_tag
@@ -201,7 +207,7 @@ class SealedOwner(OwnerSide):
         return open_copy
 
     def unpacked(self, opened: bytes) -> bytes:
-        """What the tag of an opened result or log covers."""
+        """Return the part of a decrypted result or log that its tag covers. The padded tier overrides this."""
         return opened
 
     def live_opener(self, keys: JobKeys | None) -> OpenLive:
@@ -234,7 +240,7 @@ class SealedMember(MemberSide):
         return Sealed(claim(execution, tags, blobs, has_fine_time=job.core.program.has_fine_time), *blobs)
 
     def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
-        """Each part has a new key. So a member that restarts cannot use a nonce twice, and other members cannot read
+        """Encrypt live output with a new key, so that no nonce repeats after a restart and no other member can read
         it."""
         return seal_to(job.core.result_key, data, output_info(job, agreement, member, "live"), draw)
 

@@ -1,7 +1,7 @@
-"""Split: the client runs both ends of a model, and the job is its middle. This tier wraps another, which seals the
-activations like any input. `client/split/` cuts the model.
+"""The privacy tier `split`: the client runs a model's first and last layers, and the job runs those in between.
 
-No text about this tier may say that the provider cannot read the input. Often it can.
+This tier wraps another tier, which encrypts the activations like any input. `client/split/` cuts the model. No text
+about this tier may say that the provider cannot read the input, because it can often recover it from the activations.
 """
 
 from __future__ import annotations
@@ -20,8 +20,10 @@ ACTIVATIONS = (
 
 
 class SplitPublic(PublicSide):
-    """Adds the rules of a split to the options of the inner tier. They protect only the requester, so members and
-    receipts do not check them again. The inner tier must not be joint."""
+    """Adds the checks of a split job's options to those of the inner tier, which must not be a tier on secret shares.
+
+    These checks protect only the requester, so members and receipts do not repeat them.
+    """
 
     def __init__(self, inner: PublicSide) -> None:
         self._inner = inner
@@ -64,7 +66,7 @@ def _compared(inner: Tier) -> TierCells:
 
 
 def after_shares(tier: Tier) -> Tier:
-    """What a user names for two jobs: the first layers on shares, and then a noised bottleneck in `tier`."""
+    """Return a tier of two jobs: a model's first layers run on shares, and `tier` gets their small, noised output."""
     compared = TierCells(
         sees="one provider, as up to 16 noised values",
         one_dishonest="learns what epsilon allows",
@@ -77,7 +79,7 @@ def after_shares(tier: Tier) -> Tier:
 
 
 def split_over(inner: Tier) -> Tier:
-    """The tier whose jobs are the middle of a model, and run as those of `inner`."""
+    """Return the tier that runs the middle layers of a model with the protection of `inner`."""
     summary = "the executors get the middle of a model, and activations that may give the input away"
     return inner._replace(
         name=",".join(("split", *inner.privacy)),
@@ -88,7 +90,7 @@ def split_over(inner: Tier) -> Tier:
             compared=_compared(inner),
             who_sees=f"{ACTIVATIONS} {inner.words.who_sees}",
         ),
-        capability="" if inner.privacy else "model:pure",  # providers offer the words of a combination one by one
+        capability="" if inner.privacy else "model:pure",  # providers offer each tier of a combination separately
         consumer_class="Gateway",
         is_split=True,
     )

@@ -1,6 +1,6 @@
-"""Jobs on shares: three operators compute together, and each sees only noise (docs/spec/shares.md).
+"""The privacy tier `shares`: three operators compute together, and each sees only noise (docs/spec/shares.md).
 
-Every text about this tier must say that two operators together can read everything. None may call it private.
+Every text about this tier must say that two operators together can read everything, and must not call it private.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The three parts of an input, and the secrets that open them.
+"""Encrypts and decrypts the three parts of a secret-shared input, one for each member.
 
-All secrets of a job grow from its content key, which never leaves the client. The wrap of a member has five of them:
-the key and the salt of its part, the key of the votes, and the seed that it shares with each peer.
+All secrets of a job are derived from its content key, which never leaves the client. Each member receives five of them:
+the key and the salt of its part, the key for the hashes (tags) in votes, and a seed for each of its two peers.
 """
 
 from __future__ import annotations
@@ -41,13 +41,16 @@ def member_secret(content_key: bytes, number: int) -> bytes:
 
 
 def share_proof(part_key: bytes, status: str, share: bytes) -> bytes:
-    """Shows which place has made a share of the result. Anybody can seal to the result key, and two shares of zeros
-    fit every key of the tags."""
+    """Return a MAC that proves which member produced a share of the result.
+
+    It is needed because anybody can encrypt to the result key, and two forged shares of zeros would pass the integrity
+    check under any key.
+    """
     return keyed(hkdf(part_key, "shares result"), "result share", status.encode(), share)
 
 
 def seal_part(content_key: bytes, number: int, plain: bytes, core: Digest) -> tuple[InputPart, bytes]:
-    """`content_key` is new for each job, so each derived key seals once."""
+    """Encrypt the part of member `number`. `content_key` is new for each job, so each derived key is used once."""
     sealed = seal_input(plain, core, BytesIO(_key_and_salt(content_key, number)).read)
     size, commitment = len(sealed.ciphertext), salted(sealed.salt, plain)
     return InputPart(sealed.ciphertext_digest, size, commitment, sealed.key_commitment), sealed.ciphertext
@@ -59,7 +62,8 @@ def parts_digest(parts: Sequence[InputPart]) -> Digest:
 
 
 def open_part(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
-    """Raises BadSeal or BadCommitment unless wrap and blob are those of this place."""
+    """Decrypt a member's part. Raises BadSeal or BadCommitment unless `wrapped` and `blob` are meant for this
+    member."""
     info = input_info(job, place.agreement, place.member, place.seal_key.public)
     return opened_with(job, place.number, unwrap(place.seal_key, wrapped, info), blob)
 

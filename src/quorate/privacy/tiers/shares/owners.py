@@ -1,8 +1,9 @@
-"""A job of several owners: what everybody checks of its program, and how a member opens its part.
+"""Validates a job on secret shares that has several data owners, and decrypts a member's part of its input.
 
-The blob of a place is the sealed part of each owner that joined, and then that of the proposer, which has only the key
-of the result's tags. Each owner wraps its own keys. A pair seed is the digest of one seed from each, so no owner knows
-it, and two members that were given the keys of different owners cannot talk.
+A member's input blob has the encrypted part of each owner that joined, followed by the proposer's part, which contains
+only the key that authenticates the result. Each owner encrypts its own keys for the members. The seed that two members
+share is the digest of one seed from each owner. So no owner knows it, and two members that received keys from different
+sets of owners cannot communicate.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from quorate.privacy.tiers.shares import input_parts
 
 
 class OwnedInputs:
-    """Which inputs of a proposal's plan each owner gives, and how many bytes of shares. Raises BadPlan."""
+    """Which inputs of a proposal's plan each owner provides, and the size of each owner's shares. Raises BadPlan."""
 
     def __init__(self, proposal: OwnersProposal) -> None:
         self.proposal = proposal
@@ -56,7 +57,7 @@ class OwnedInputs:
         self.plain_bytes = [ELEMENT_BYTES * self.circuit.primes * count for count in elements]
 
     def require_consent(self, signed: SignedConsent) -> None:
-        """Raises a PeerError, or OwnerShape for parts of another size than the plan takes."""
+        """Raise a PeerError for an invalid consent, or OwnerShape if the size of its parts does not match the plan."""
         consent, owners = signed.consent, self.proposal.owners
         if consent.proposal != self.id or consent.owner >= len(owners):
             raise BadCommitment(
@@ -80,7 +81,7 @@ class OwnedInputs:
 
 
 def checked_gathering(core: JobCore, program: bytes) -> Gathering:
-    """Raises a QuorateError unless the job is on the terms that each consent has signed."""
+    """Return the proposal and consents in `program`. Raises a QuorateError unless the job has the signed terms."""
     gathering = decode(program, Gathering)
     proposal, inputs = gathering.proposal, OwnedInputs(gathering.proposal)
     for field, stated, proposed in (
@@ -107,10 +108,14 @@ def checked_gathering(core: JobCore, program: bytes) -> Gathering:
 
 
 def owners_lines(gathering: Gathering, wraps: Sequence[bytes], wording: Wording) -> tuple[str, ...]:
-    """For quote and receipt. The members were sent `wraps`. They compute only if these are of the same owners."""
+    """Return the lines of a quote or receipt that list the data owners and whether each took part.
+
+    `wraps` has the encrypted keys that each member received. An owner counts as having given its data only if every
+    member received its key, because the members compute only with the same set of owners.
+    """
     proposal, joined = gathering.proposal, [signed.consent.owner for signed in gathering.consents]
     states = dict.fromkeys(joined, "owner_signed")
-    with contextlib.suppress(MalformedBytes):  # with such a wrap, a member has computed nothing
+    with contextlib.suppress(MalformedBytes):  # a member that received malformed keys computed nothing
         keys = zip(joined, *(decode(one, OwnerKeys).owners for one in wraps), strict=False)
         states |= {at: "owner_gave" for at, *given in keys if given and all(given)}
     proposer = next((f"{one.name}, " for one in proposal.owners if one.account == proposal.proposer), "")
@@ -131,7 +136,7 @@ def _info(job: Job, agreement: Digest, owner: NodeId, member: NodeId, public: by
 
 
 def owner_wraps(job: Job, agreement: Digest, owner: NodeId, key: bytes, offers: Sequence[Offer]) -> tuple[bytes, ...]:
-    """One owner's secrets for the three places. They open in this agreement of this job, and nowhere else."""
+    """Encrypt one owner's secrets for each of the three members, bound to this job and agreement."""
     return tuple(
         wrap(one.seal_key, input_parts.member_secret(key, at), _info(job, agreement, owner, one.provider, one.seal_key))
         for at, one in enumerate(offers, 1)
@@ -139,7 +144,7 @@ def owner_wraps(job: Job, agreement: Digest, owner: NodeId, key: bytes, offers: 
 
 
 def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
-    """The shares of all owners as one part, with zeros for those without keys. Raises a PeerError."""
+    """Decrypt and merge all owners' shares, with zeros for owners who sent no keys. Raises a PeerError."""
     gathering = decode(place.program, Gathering)
     keys = decode(wrapped, OwnerKeys)
     stream = BytesIO(blob)
@@ -177,7 +182,7 @@ def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInp
         raise BadSeal(
             "in the joint computation, an owner's shares have another size than the plan takes as input", field="parts"
         )
-    if sum(inputs.plain_bytes) > job.core.limits.memory_bytes:  # the zeros would fill this process
+    if sum(inputs.plain_bytes) > job.core.limits.memory_bytes:  # the zeros could exhaust this process's memory
         raise BadSeal("the shares do not fit into the memory of the job", field="parts")
     pieces = [found[at].plaintext if at in found else bytes(size) for at, size in enumerate(inputs.plain_bytes)]
     seeds = {
@@ -188,5 +193,6 @@ def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInp
 
 
 def _lane_by_lane(pieces: Sequence[bytes], lanes: int) -> bytes:
+    """Merge `pieces` that each have one equal block per prime, so that all blocks for a prime are adjacent."""
     views = [(memoryview(piece), len(piece) // lanes) for piece in pieces]
     return b"".join(view[lane * size : (lane + 1) * size] for lane in range(lanes) for view, size in views)
