@@ -14,12 +14,12 @@ FUEL_BUCKET_MIN = 1024
 MEMORY_BUCKET_MIN = 1 << 20
 
 
-def bucket(amount: int, least: int) -> int:
+def bucket(amount: int, minimum: int) -> int:
     """Return `amount` rounded up to a power of two that is at least `minimum`. Zero stays zero.
 
     The exact resource usage of a private run would reveal something about its data (protocol R15).
     """
-    return max(least, 1 << max(0, amount - 1).bit_length()) if amount else 0
+    return max(minimum, 1 << max(0, amount - 1).bit_length()) if amount else 0
 
 
 def fine_bucket(amount: int) -> int:

@@ -30,8 +30,8 @@ def binding_of(
     agreement: Digest, member: NodeId, about: bytes | ClaimBody, key: bytes, program: Digest
 ) -> ReportBinding:
     """Return the values that an attestation report must cover. `about` is a nonce, or the claim after the run."""
-    domain, said = ("enclave nonce", about) if isinstance(about, bytes) else ("enclave claim", encode(about))
-    return ReportBinding(digest(domain, agreement, member, said), key, program)
+    domain, subject = ("enclave nonce", about) if isinstance(about, bytes) else ("enclave claim", encode(about))
+    return ReportBinding(digest(domain, agreement, member, subject), key, program)
 
 
 def verified(

@@ -33,11 +33,11 @@ def require_sealable(job: Job) -> None:
     """Raise InvalidField unless the job seals either no module or all that it can, and has a key for each."""
     core = job.core
     count = len(core.sealed_modules)
-    if count and count != (due := count_sealable(core.program, core.output_media, tier_of(core))):
+    if count and count != (expected := count_sealable(core.program, core.output_media, tier_of(core))):
         raise InvalidField(
             f"the job names {count} sealed module(s), which does not fit its program and privacy tier",
             field="sealed_modules",
-            limit=str(due),
+            limit=str(expected),
             fix="seal the job again",
         )
     if len(job.module_keys) != (sealed_bytes(count * KEY_BYTES) if count else 0):
@@ -62,8 +62,8 @@ def open_module_keys(job: Job, secret: InputSecret | None) -> tuple[bytes, ...]:
         return ()
     try:
         require_sealable(job)  # the requester's node may have skipped this check
-    except InvalidField as fault:
-        raise BadSeal(fault.message, field=fault.field) from None
+    except InvalidField as error:
+        raise BadSeal(error.message, field=error.field) from None
     assert secret is not None
     keys = open_chunks(hkdf(secret.content_key, _KEYS), job.module_keys, b"")
     return tuple(keys[start : start + KEY_BYTES] for start in range(0, len(keys), KEY_BYTES))

@@ -41,7 +41,7 @@ OpenLive = Callable[[Digest, NodeId, bytes], bytes]
 
 
 @lru_cache(maxsize=4)
-def _own_job(body: bytes) -> Job:
+def _decode_job(body: bytes) -> Job:
     """Decode a job, with a cache because decrypting one result needs the job five times."""
     return decode(body, Job)
 
@@ -70,7 +70,7 @@ class JobKeys(NamedTuple):
 
     @property
     def job(self) -> Job:
-        return _own_job(self.body)
+        return _decode_job(self.body)
 
     @property
     def secret(self) -> InputSecret:

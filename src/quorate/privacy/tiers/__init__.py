@@ -39,8 +39,8 @@ def tier_of(core: JobCore) -> Tier:
 def in_hardware(tier: Tier) -> Tier:
     """Return the tier for a job with launch measurements. Raises PolicyRefused unless `tier` is `ENCLAVE`."""
     if tier is not ENCLAVE:
-        said = f"privacy {tier.name} cannot run in enclave hardware"
-        raise PolicyRefused(said, field="measurement", fix="pass --privacy enclave, or omit --measurement")
+        message = f"privacy {tier.name} cannot run in enclave hardware"
+        raise PolicyRefused(message, field="measurement", fix="pass --privacy enclave, or omit --measurement")
     return HARDWARE_ENCLAVE
 
 
@@ -78,8 +78,8 @@ def tier_called(word: str) -> Tier:
     for tier in (*TIERS, *CHAINS):
         if words == sorted(tier.name.split(",")) or (word == tier.level and not tier.privacy):
             return tier
-    said = f"there is no tier {word[:40]!r}, and nothing weaker is used instead"
-    raise PolicyRefused(said, field="privacy", fix=f"choose {' or '.join(tier.name for tier in (*TIERS, *CHAINS))}")
+    message = f"there is no tier {word[:40]!r}, and nothing weaker is used instead"
+    raise PolicyRefused(message, field="privacy", fix=f"choose {' or '.join(tier.name for tier in (*TIERS, *CHAINS))}")
 
 
 def tier_named(level: Level, privacy: tuple[str, ...]) -> Tier:

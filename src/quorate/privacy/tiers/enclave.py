@@ -26,9 +26,9 @@ class EnclavePublic(SealedPublic):
     def require_options(self, core: JobCore) -> None:
         kind = kind_of(core.program)
         if core.program.function:
-            said = "a function cannot run in an enclave: no measurement covers what its provider has installed"
+            message = "a function cannot run in an enclave: no measurement covers what its provider has installed"
             fix = "send an .onnx model of your own, or omit --privacy; the providers then see the input"
-            raise ContradictoryOptions(said, field="privacy", fix=fix)
+            raise ContradictoryOptions(message, field="privacy", fix=fix)
         if not kind.runs_in_enclave or core.data:
             what = "a data set cannot be read" if core.data else f"a {kind.word} cannot run"
             fix = (
@@ -71,8 +71,8 @@ class EnclavePublic(SealedPublic):
     def _unfit_family(self, offer: Offer, family: str) -> str:
         if family != SIM_ENCLAVE:
             return f"has an enclave of {family}, and the job names no launch measurement"
-        dear = any(price.name in ENCLAVE.privacy and price.per_mille > 1000 for price in offer.tiers)
-        return "asks a premium for a simulated enclave" if dear else ""
+        has_premium = any(price.name in ENCLAVE.privacy and price.per_mille > 1000 for price in offer.tiers)
+        return "asks a premium for a simulated enclave" if has_premium else ""
 
 
 class HardwareEnclavePublic(EnclavePublic):
@@ -84,8 +84,8 @@ class HardwareEnclavePublic(EnclavePublic):
                 "a job for enclave hardware cannot also accept a simulated enclave", field="measurement", fix=fix
             )
         if UNTESTED_ENCLAVE not in demands.allow:
-            said = f"this part of Quorate was {UNTESTED}"
-            raise NoAttestedMachine(said, field="measurement", fix=f"pass --allow {UNTESTED_ENCLAVE} to accept that")
+            message = f"this part of Quorate was {UNTESTED}"
+            raise NoAttestedMachine(message, field="measurement", fix=f"pass --allow {UNTESTED_ENCLAVE} to accept that")
 
     def _unfit_family(self, offer: Offer, family: str) -> str:
         if family not in VM_FAMILIES:

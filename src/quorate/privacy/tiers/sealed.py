@@ -108,7 +108,7 @@ def output_info(job: Job, agreement: Digest, sender: NodeId, role: SealedPart) -
     )
 
 
-def _tagged(job: Job, job_id: bytes, agreement: bytes) -> tuple[bytes, bytes]:
+def _tag_ids(job: Job, job_id: bytes, agreement: bytes) -> tuple[bytes, bytes]:
     """Return the ids of the job and agreement that go into a tag, which is the keyed hash that members vote on.
 
     A jury uses the ids of the disputed job, so that equal outputs get equal tags.
@@ -202,7 +202,7 @@ class SealedOwner(OwnerSide):
             else:
                 plain = self.unpacked(open_from(seal_key, blob, output_info(job, outcome.agreement, member, part)))
             tag_of = result_tag if part == "result" else log_tag
-            return plain, tag_of(tag_key, *_tagged(job, outcome.job, outcome.agreement), plain)
+            return plain, tag_of(tag_key, *_tag_ids(job, outcome.job, outcome.agreement), plain)
 
         return open_copy
 
@@ -228,7 +228,7 @@ class SealedMember(MemberSide):
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
         assert opened.secret is not None
         output, log = plain_outcome(execution)
-        key, run = out_key(opened.secret.content_key), _tagged(job, remembered_digest(job), place.agreement)
+        key, run = out_key(opened.secret.content_key), _tag_ids(job, remembered_digest(job), place.agreement)
         tags = result_tag(key, *run, output), log_tag(key, *run, log)
         blobs = (
             seal_to(job.core.result_key, output, output_info(job, place.agreement, place.member, "result"), draw),
@@ -260,8 +260,8 @@ class SealedPublic(PublicSide):
             )
         try:
             check_seal_public(job.core.result_key)
-        except PeerError as fault:
-            raise InvalidField(str(fault), field="result_key", fix="create a fresh result key for the job") from None
+        except PeerError as error:
+            raise InvalidField(str(error), field="result_key", fix="create a fresh result key for the job") from None
         for name in ("salted", "key_commitment", "out_key_commitment"):
             if len(getattr(job, name)) != DIGEST_BYTES:
                 raise InvalidField(
@@ -272,8 +272,8 @@ class SealedPublic(PublicSide):
                 )
         try:
             self.verify(job)
-        except PeerError as fault:
-            raise InvalidField(str(fault), field="ownership_proof", fix="seal the job again with its own key") from None
+        except PeerError as error:
+            raise InvalidField(str(error), field="ownership_proof", fix="seal the job again with its own key") from None
 
     def verify(self, job: Job) -> None:
         verify_ownership(statement_of(job), job.ownership_proof)
@@ -283,7 +283,7 @@ class SealedPublic(PublicSide):
 
     def result_tag(self, job: Job, agreement: Digest, output: bytes, disclosed: bytes) -> Digest:
         check_out_key(disclosed, Digest(job.out_key_commitment))
-        return result_tag(disclosed, *_tagged(job, remembered_digest(job), agreement), output)
+        return result_tag(disclosed, *_tag_ids(job, remembered_digest(job), agreement), output)
 
 
 SEALED = Tier(

@@ -49,13 +49,15 @@ class SplitPublic(PublicSide):
                 fix="remove split from --privacy",
             )
         if core.split.recovered_percent > RECOVERED_PERCENT_MAX and READABLE not in core.demands.allow:
-            said = f"a provider could recover {core.split.recovered_percent} % of the input"
+            message = f"a provider could recover {core.split.recovered_percent} % of the input"
             limit = f"{RECOVERED_PERCENT_MAX} %"
-            raise ReadableActivations(said, field="privacy", limit=limit, fix=f"pass --allow {READABLE} to accept that")
+            raise ReadableActivations(
+                message, field="privacy", limit=limit, fix=f"pass --allow {READABLE} to accept that"
+            )
         self._inner.require_options(core)
 
 
-def _compared(inner: Tier) -> TierCells:
+def _build_cells(inner: Tier) -> TierCells:
     return TierCells(
         sees=f"{inner.words.compared.sees}, as activations",
         one_dishonest="often recovers the input, unless it has noise",
@@ -87,7 +89,7 @@ def split_over(inner: Tier) -> Tier:
         public=SplitPublic(inner.public),
         words=inner.words._replace(
             summary=f"as split, and the middle runs as in {inner.name}" if inner.privacy else summary,
-            compared=_compared(inner),
+            compared=_build_cells(inner),
             who_sees=f"{ACTIVATIONS} {inner.words.who_sees}",
         ),
         capability="" if inner.privacy else "model:pure",  # providers offer each tier of a combination separately

@@ -73,11 +73,11 @@ class OwnedInputs:
             )
         named = CONSENT_DOMAIN, self.proposal.network, value_digest(consent)
         verify(owner.account, signed.bundle, *named, signed.signature)
-        due = sealed_bytes(self.plain_bytes[consent.owner])
-        for size in sorted({part.size_bytes for part in consent.parts} - {due}):
-            said = f"this owner's shares have {size:,} bytes, which does not match the proposal"
+        expected = sealed_bytes(self.plain_bytes[consent.owner])
+        for size in sorted({part.size_bytes for part in consent.parts} - {expected}):
+            message = f"this owner's shares have {size:,} bytes, which does not match the proposal"
             fix = "have the owner join with the rows and columns of the proposal"
-            raise OwnerShape(said, field=f"owner {owner.name}", limit=f"{due:,} bytes", fix=fix)
+            raise OwnerShape(message, field=f"owner {owner.name}", limit=f"{expected:,} bytes", fix=fix)
 
 
 def checked_gathering(core: JobCore, program: bytes) -> Gathering:
@@ -130,7 +130,7 @@ def owners_lines(gathering: Gathering, wraps: Sequence[bytes], wording: Wording)
     )
 
 
-def _info(job: Job, agreement: Digest, owner: NodeId, member: NodeId, public: bytes) -> bytes:
+def _wrap_context(job: Job, agreement: Digest, owner: NodeId, member: NodeId, public: bytes) -> bytes:
     named = job.core.network, remembered_digest(job), agreement
     return wrap_info(WrapInfo(*named, sender=owner, recipient=member, key=seal_key_digest(public), role="input"))
 
@@ -138,7 +138,11 @@ def _info(job: Job, agreement: Digest, owner: NodeId, member: NodeId, public: by
 def owner_wraps(job: Job, agreement: Digest, owner: NodeId, key: bytes, offers: Sequence[Offer]) -> tuple[bytes, ...]:
     """Encrypt one owner's secrets for each of the three members, bound to this job and agreement."""
     return tuple(
-        wrap(one.seal_key, input_parts.member_secret(key, at), _info(job, agreement, owner, one.provider, one.seal_key))
+        wrap(
+            one.seal_key,
+            input_parts.member_secret(key, at),
+            _wrap_context(job, agreement, owner, one.provider, one.seal_key),
+        )
         for at, one in enumerate(offers, 1)
     )
 
@@ -151,8 +155,8 @@ def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInp
     proposal = gathering.proposal
     try:
         inputs = OwnedInputs(proposal)
-    except BadPlan as fault:
-        raise BadCommitment(str(fault), field="plan") from None
+    except BadPlan as error:
+        raise BadCommitment(str(error), field="plan") from None
     if len(keys.owners) != len(gathering.consents):
         raise BadSeal(
             "in the joint computation on secret shares, the owners' keys do not match the owners who consented",
@@ -163,7 +167,7 @@ def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInp
         at, part = signed.consent.owner, signed.consent.parts[place.number - 1]
         piece = stream.read(part.size_bytes)
         if sealed and at < len(proposal.owners):
-            info = _info(job, place.agreement, proposal.owners[at].account, place.member, place.seal_key.public)
+            info = _wrap_context(job, place.agreement, proposal.owners[at].account, place.member, place.seal_key.public)
             found[at] = input_parts.opened_part(
                 part, inputs.id, place.number, unwrap(place.seal_key, sealed, info), piece
             )
@@ -189,10 +193,10 @@ def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInp
         peer: digest("owners pair seed", seed, *(bytes([at]) + one.seeds[peer] for at, one in found.items()))
         for peer, seed in own.seeds.items()
     }
-    return own._replace(plaintext=_lane_by_lane([*pieces, own.plaintext], inputs.circuit.primes), seeds=seeds)
+    return own._replace(plaintext=_merge_by_prime([*pieces, own.plaintext], inputs.circuit.primes), seeds=seeds)
 
 
-def _lane_by_lane(pieces: Sequence[bytes], lanes: int) -> bytes:
+def _merge_by_prime(pieces: Sequence[bytes], primes: int) -> bytes:
     """Merge `pieces` that each have one equal block per prime, so that all blocks for a prime are adjacent."""
-    views = [(memoryview(piece), len(piece) // lanes) for piece in pieces]
-    return b"".join(view[lane * size : (lane + 1) * size] for lane in range(lanes) for view, size in views)
+    views = [(memoryview(piece), len(piece) // primes) for piece in pieces]
+    return b"".join(view[prime * size : (prime + 1) * size] for prime in range(primes) for view, size in views)
