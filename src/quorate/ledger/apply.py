@@ -191,8 +191,8 @@ def _record_response(
 ) -> Applied:
     """Store the response to `tx` for retries, add it to the ledger's running digest, and return it with the new state.
 
-    `emitted` has the events that `tx` caused, and `detail` explains a refusal. The digest covers only unsigned bodies,
-    so that a replay needs no signatures (R10).
+    `said` has the events that `tx` caused, and `detail` explains a refusal. The digest covers only unsigned bodies, so
+    that a replay needs no signatures (R10).
     """
     events = tuple(encode(event) for event in said)
     place = state.events

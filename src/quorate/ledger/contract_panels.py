@@ -1,10 +1,10 @@
 """The panel of a contract: the providers that run its calls. Only the ledger chooses them (docs/adr/contracts.md).
 
-    DrawPanel ──▶ an order of operators, by the entropy of that block ──▶ the first K that stand run every call
+A `DrawPanel` transaction orders the operators at random, using the entropy of its block or, if the genesis requires it,
+of the next block (`ledger.escrows.cohort_draw`). The first K of them with a valid offer run every call.
 
-A draw is a transaction of its own, and no other transaction depends on its result. So nobody can drop a bad draw and
-try again. If the genesis says so, the entropy is that of the next block (`ledger.escrows.cohort_draw`). A panel stays
-for `PANEL_MS`, whatever happens to calls in the meantime.
+A draw is a separate transaction, and no other transaction depends on its result. So nobody can drop an unfavourable
+draw and try again. A panel lasts for `PANEL_MS`, even if calls fail; `is_redraw_due` lists the exceptions.
 """
 
 from __future__ import annotations
@@ -29,16 +29,12 @@ from quorate.model.units import AMOUNT_MAX, COHORT_MAX, DAY_MS, ROSTER_MAX, Dige
 from quorate.verify.methods import method_of
 
 PANEL_MS = DAY_MS
-"""How long a panel stays. Somebody who controls several operators gets only one draw in this time, whatever they
-pay."""
+"""How long a panel lasts. Somebody who controls several operators cannot buy another draw within this time."""
 NO_PANEL = Panel(members=(), prices=(), engine="", drawn_ms=Millis(0), due=True)
 
 
 def draw_panel(state: State, call: Incoming[DrawPanel]) -> Done:
-    """Randomly choose a new panel, the providers that run a contract's calls, if one is due. Anybody may request it.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Draw a new panel for a contract, if one is due. Anybody may request it. Raises Refusal."""
     key = call.value.contract
     now = call.block.time_ms
     record = state.contracts.get(key)
@@ -49,23 +45,19 @@ def draw_panel(state: State, call: Incoming[DrawPanel]) -> Done:
     done = select_panel(state, key, call.block)
     if not state.draws_in_next_block:
         return done
-    # This block only shows that there are enough members. The next one draws them.
+    # This block only checks that there are enough candidates. The next block draws the panel.
     asked = (*(state.undrawn_panels.get(key) or ()), call.signer + call.id)
     return Done(replace(state, undrawn_panels=state.undrawn_panels.put(key, asked)))
 
 
 def select_panel(state: State, key: Digest, block: BlockContext) -> Done:
-    """Choose the panel, the providers that run the calls of contract `key`, with the entropy of `block`. Raise Refusal
-    if there are too few candidates.
-
-    Return the new ledger state and the events to log.
-    """
+    """Draw the panel of contract `key` with the entropy of `block`. Raise Refusal for too few candidates."""
     record = state.contracts[key]
     now = block.time_ms
     beacon = digest("panel", block.entropy32, key)
     candidates = _list_candidates(state, now, record.deployment.contract, beacon)
     offers, engine, cost_max = _filter_eligible(candidates, record, state.rules.engine_at_tie)
-    # Of more operators than the event has room for, the beacon decides who is in the draw.
+    # If there are more operators than fit into the event, the beacon selects those that take part.
     drawn = panel_order((offer.provider for offer in offers), beacon)[:ROSTER_MAX]
     panel = PanelRecord(
         order=drawn[:COHORT_MAX],
@@ -94,11 +86,8 @@ def get_quorum_size(record: ContractRecord) -> int:
 
 
 def is_redraw_due(state: State, now: int, record: ContractRecord) -> bool:
-    """Return whether a new panel, the providers that run a contract's calls, may be drawn. It may if there is none, if
-    the old one is too old, if its members have contradicted each other, or if too few of them still have valid offers.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return whether a new panel may be drawn at the Unix time `now`. It may if there is none, if the old one has
+    expired, if its members have contradicted each other, or if too few of them still have valid offers."""
     panel = record.panel
     if panel is None or panel.divided or now >= panel.time_ms + PANEL_MS:
         return True
@@ -106,9 +95,8 @@ def is_redraw_due(state: State, now: int, record: ContractRecord) -> bool:
 
 
 def mark_panel_divided(state: State, escrow: Escrow) -> State:
-    """Record that the providers of the contract call in `escrow` contradicted each other, so that the contract may get
-    new ones. Nothing changes for other jobs, or if they were already replaced.
-    """
+    """Record that the members of the contract call in `escrow` contradicted each other, so that a new panel may be
+    drawn. Nothing changes for other jobs, or if the panel was already replaced."""
     if escrow.call is None:
         return state
     record = state.contracts[escrow.call.contract]
@@ -120,11 +108,7 @@ def mark_panel_divided(state: State, escrow: Escrow) -> State:
 
 
 def describe_panel(state: State, now: int, record: ContractRecord) -> Panel:
-    """Return which providers would run the contract's next call, their prices, and whether new ones are due to be
-    drawn.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return the providers and prices for a call at the Unix time `now`, and whether a new panel is due."""
     panel = record.panel
     if panel is None:
         return NO_PANEL
@@ -180,20 +164,12 @@ def build_panel_evidence(record: ContractRecord, roster: Roster) -> PanelMembers
 
 
 def is_absent(account: Account, now: int) -> bool:
-    """Return whether the provider missed the deadline of a challenge to show that it is online, and has not responded
-    since.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return whether the provider has left a roll call (a liveness check) unanswered past its deadline."""
     return 0 < account.answer_by_ms < now
 
 
 def _find_fitting_offer(state: State, now: int, provider: NodeId, contract: Contract) -> Offer | None:
-    """Return the newest offer of `provider` that can run the contract, or None if it has none or failed to show that it
-    is online.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return the provider's newest offer that can run the contract, or None if it has none or is absent."""
     account = state.accounts[provider]
     if is_absent(account, now):
         return None
@@ -202,10 +178,9 @@ def _find_fitting_offer(state: State, now: int, provider: NodeId, contract: Cont
 
 
 def _fits_contract(offer: Offer, now: int, contract: Contract) -> bool:
-    """Return whether the offer fits the contract. Only the contract's declaration counts, not the wishes of a caller.
-    Providers with simulated parts never fit, because a call moves what belongs to others.
+    """Return whether the offer fits the contract. Only the contract's declaration counts, not a caller's options.
 
-    `now` is in Unix milliseconds.
+    Providers with simulated parts never fit, because a call moves other people's money.
     """
     program = contract.called()
     fast_enough = offer.fuel_max >= contract.cycles_by_default
@@ -215,11 +190,10 @@ def _fits_contract(offer: Offer, now: int, contract: Contract) -> bool:
 
 
 def _list_candidates(state: State, now: int, contract: Contract, beacon: Digest) -> list[Offer]:
-    """Return one offer that can run the contract from each operator, however many nodes it has. The random value
-    `beacon` chooses the node. This is a separate draw from the order of the providers: with one draw for both, an
-    operator with many nodes would usually come first.
+    """Return one offer that can run the contract from each operator, however many nodes it has.
 
-    `now` is in Unix milliseconds.
+    `beacon` chooses the node, in a draw that is separate from the order of the providers. With one draw for both, an
+    operator with many nodes would usually come first.
     """
     standing = (
         _find_fitting_offer(state, now, provider, contract) for provider, item in state.accounts.items() if item.offers

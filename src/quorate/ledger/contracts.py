@@ -1,9 +1,9 @@
 """Contracts on the ledger: their heads, and the effects of settled calls.
 
-A head is a state key, a version and a balance. The ledger does not store the bytes of states. A call names the head
-that it runs on, and the ledger opens its escrow only if this is the present head. When the call is settled, the head
-must still be the same; otherwise the call ends as a conflict. It then changes nothing, but its members are paid. A call
-that changes nothing never conflicts.
+A contract's *head* is the digest of its state, its version and its balance. The ledger does not store the state itself.
+A call names the head that it runs on, and the ledger opens its escrow only if this is the current head. When the call
+is settled, the head must still be the same; otherwise the call ends as a conflict. It then changes nothing, but its
+members are paid. A call that changes nothing never conflicts.
 
 If a contract reads the balance of another account, it gets the balance at the opening of the escrow.
 """
@@ -42,10 +42,9 @@ from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
 
 
 def deploy_contract(state: State, call: Incoming[Deploy]) -> Done:
-    """Register a contract with its declared first state, version 0 and no balance. The deployer pays for the storage,
-    because the ledger keeps contracts in memory for ever.
+    """Register a contract with its declared first state, version 0 and no balance. Raises Refusal.
 
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    The deployer pays for the storage, because the ledger keeps contracts in memory for ever.
     """
     signed = call.value.deployment
     deployment = read_statement(signed, {"deployment": Deployment})
@@ -83,9 +82,7 @@ def deploy_contract(state: State, call: Incoming[Deploy]) -> Done:
 
 
 def _check_proof(proof: Proof, genesis: Genesis) -> None:
-    """Raise Refusal if a contract's method of verifying results is too weak for contracts, or uses more replicas than
-    the network allows.
-    """
+    """Raise Refusal if the proof method is too weak for contracts, or uses more replicas than are allowed."""
     method = require_proof_method(proof)
     if unfit := method.unfit_for_contracts():
         raise Refusal(Status.PROOF_TOO_WEAK, unfit)
@@ -94,17 +91,12 @@ def _check_proof(proof: Proof, genesis: Genesis) -> None:
 
 
 def compute_epoch(state: State, time_ms: int) -> int:
-    """Return the number of the epoch, the fixed-length period of time that contract calls see, that contains `time_ms`.
-
-    `time_ms` is in Unix milliseconds.
-    """
+    """Return the epoch of the Unix time `time_ms`. Contract calls see time only in these fixed-length periods."""
     return time_ms // state.genesis.epoch_ms
 
 
 def get_balance(state: State, account: bytes) -> int | None:
-    """Return the balance, in micro-credits, of the account or contract whose id begins with the 16 bytes `account`, or
-    None if there is none.
-    """
+    """Return the balance of the account or contract whose id begins with the 16 bytes `account`, or None."""
     key = state.ids.get(account)
     if key is None:
         return None
@@ -140,9 +132,7 @@ def get_contract_head(state: State, time_ms: int, contract: Digest, accounts: Se
 
 
 def _build_head(record: ContractRecord, panel: Panel) -> Head:
-    """Return a contract's current state digest, version and balance as callers see them, with the providers that run it
-    (`panel`).
-    """
+    """Return the contract's head as callers see it, including the providers that run it (`panel`)."""
     return Head(
         deployment=record.deployment,
         state=record.state,
@@ -174,7 +164,7 @@ def check_call(state: State, time_ms: int, core: JobCore) -> None:
     known = core.program.entry in {function.name for function in contract.functions}
     refuse_if(not known, Status.CALL_MISMATCH, "function")
     epoch = compute_epoch(state, time_ms)
-    # The last epoch is accepted too, because it may end while the job is on its way.
+    # The previous epoch is accepted too, because an epoch may end while the job is in transit.
     refuse_if(call.epoch not in (epoch, epoch - 1), Status.EPOCH_WRONG, str(epoch))
     refuse_if(call.engine != (record.panel.engine if record.panel else ""), Status.STATE_CONFLICT, "engine")
     refuse_if((call.state, call.version) != (record.state, record.version), Status.STATE_CONFLICT, "head")
@@ -189,7 +179,7 @@ def check_call(state: State, time_ms: int, core: JobCore) -> None:
 
 
 class ContractEffect(NamedTuple):
-    """What a settlement changes at a contract. `refund_micro` of the deposit is paid back."""
+    """The changes that a settlement makes to a contract. `refund_micro` of the deposit is paid back."""
 
     settled: CallSettled | None
     payments: tuple[Payment, ...]
@@ -232,17 +222,13 @@ def compute_call_effect(state: State, escrow: Escrow, ruling: Judgement, outputs
 
 
 def find_agreed_output(ruling: Judgement, outputs: Sequence[bytes]) -> bytes:
-    """Return the one of `outputs` whose digest the providers of a contract call agreed on in `ruling`, or empty bytes
-    if there is none.
-    """
+    """Return the element of `outputs` whose digest the members agreed on, or empty bytes if there is none."""
     vote = ruling.verdict.vote
     return next((data for data in outputs if vote and public_result_tag(data) == vote.tag), b"")
 
 
 def decode_successful_call(output: bytes) -> CallOutcome | None:
-    """Decode a job's `output` as the outcome of a contract call. Return None if the call failed or the output is
-    malformed.
-    """
+    """Decode a job's `output` as the outcome of a contract call. Return None if it failed or is malformed."""
     try:
         ended = decode(output, Output)
         outcome = decode(ended.stdout, CallOutcome) if ended.status == RunStatus.SUCCESS else None
@@ -257,9 +243,7 @@ def changes_nothing(call: ContractCall, outcome: CallOutcome) -> bool:
 
 
 def _is_payable(state: State, call: ContractCall, outcome: CallOutcome) -> bool:
-    """Return whether the transfers of a contract call can be made: every recipient exists, and the contract's balance
-    during the call covers them all.
-    """
+    """Return whether all recipients of the call's transfers exist, and the contract's balance covers them."""
     total = sum(transfer.amount_micro for transfer in outcome.transfers)
     known = all(transfer.to in state.ids for transfer in outcome.transfers)
     return known and total <= (call.balance(call.self_id) or 0)
@@ -311,9 +295,7 @@ def _build_call_result(call: ContractCall, result: str, head: ContractRecord) ->
 
 
 def apply_call_effect(state: State, effect: ContractEffect) -> State:
-    """Return the ledger state after a settled contract call: with the contract's new state, the caller's deposit and
-    the transfers.
-    """
+    """Return the ledger state with the contract's new state, the caller's deposit and the transfers applied."""
     if effect.record is None or effect.settled is None:
         return state
     state = with_contract(state, effect.settled.contract, effect.record)

@@ -1,7 +1,7 @@
 """The statements that the ledger may sign for an EVM contract (docs/adr/evidence.md). They change no state.
 
-Each follows from the signer's own state: the client only supplies bytes whose digests that state has. The state keeps a
-settled escrow for a day, and a refutation for a day after its jury. After that, nothing is signed.
+Each is derived from the signing node's own ledger state; the client only supplies bytes whose digests are in it. The
+state keeps a settled escrow for a day, and a refutation for a day after its jury. After that, nothing is signed.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorate.privacy.tiers import tier_of
 
 
 class Unsigned(StrEnum):
-    """Why a signer does not sign."""
+    """The reasons why the ledger refuses to sign a statement."""
 
     PRIVATE = "private"
     ARRAY = "array"

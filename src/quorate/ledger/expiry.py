@@ -1,4 +1,4 @@
-"""Expiry: as ledger time passes, rows are removed, and money that only had to wait is paid out."""
+"""Expiry: as ledger time passes, old rows are removed, and money whose waiting period is over is paid out."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def _sweep_expired_rows(state: State, hour: int) -> State:
     for key, offer in [*state.offers.items()]:
         if offer.expires_ms < now:
             state = _remove_offer(state, key, offer)
-    # A pledge that is still held when its case expires was never won back by a refutation, so it is burnt.
+    # A dispute's pledge is returned only if the jury overturns the result. Any that remains at expiry is burnt.
     burnt = state.council.burnt_micro + sum(case.pledge_micro for case in state.cases.values() if case.until_ms < now)
     lost_scores = _drop_expired(state.lost_scores, now, until_ms=lambda lost: lost[-1].until_ms)
     for name, lost in [*lost_scores.items()]:
@@ -84,10 +84,8 @@ def release_due_funds(state: State, now_ms: int) -> State:
 def _sweep_services(state: State, now_ms: int) -> State:
     """End services that were idle for too long, refund ended ones, and finally remove them.
 
-    An ended service stays visible for a day, so that its members learn of it. One that lapsed stays longer, because its
-    owner may not know.
-
-    `now_ms` is in Unix milliseconds.
+    An ended service stays visible for a day, so that its members notice. A service that lapsed for unpaid rent stays
+    longer, because its owner may not know yet.
     """
     for key, before in sorted(state.services.items(), key=lambda item: item[0]):
         row = before
@@ -165,9 +163,7 @@ def release_due_stakes(state: State, now_ms: int) -> State:
 
 
 def _drop_expired(table: Table[K, V], now: int, until_ms: Callable[[V], int]) -> Table[K, V]:
-    """Return the table without the rows that expired before `now`. `until_ms` gives a row's expiry. Both are in Unix
-    milliseconds.
-    """
+    """Return the table without the rows whose expiry, given by `until_ms`, is before the Unix time `now`."""
     for key in [key for key, value in table.items() if until_ms(value) < now]:
         table = table.without(key)
     return table

@@ -88,9 +88,7 @@ def _build_first_contracts(
 
 
 def _compute_supply(genesis: Genesis) -> int:
-    """Return all money that the network's founding document creates, in micro-credits. Raise InvalidField if it is more
-    than an amount can hold.
-    """
+    """Return all money that the genesis creates, in micro-credits. Raise InvalidField above `AMOUNT_MAX`."""
     supply = sum(item.balance_micro + item.stake_micro for item in genesis.accounts)
     supply += sum(item.balance_micro for item in genesis.contracts)
     if supply > AMOUNT_MAX:

@@ -1,12 +1,11 @@
 """An immutable map for large states. A change copies one bucket and shares the others, so old states stay valid and
 cost almost nothing.
 
-Two levels with 64 places each, chosen by bits of the key's hash, lead to small dictionaries. A change takes about 2
-microseconds with up to 10^6 entries. Python salts the hash of bytes in each process, so nobody can aim keys at one
-bucket. The order of iteration differs between processes: only compute sums from it, or sort.
+Two levels of 64 slots each, chosen by bits of the key's hash, lead to small dictionaries. A change takes about 2
+microseconds with up to 10^6 entries. Python salts the hash of bytes in each process, so nobody can craft keys that fill
+one bucket. The order of iteration differs between processes, so callers must sort the rows or only sum them.
 
-A table can have a second source (`over`), where it looks up keys that it does not have itself. Its length and its
-iteration ignore this source.
+A table can have a fallback (`over`), in which it looks up missing keys. Its length and iteration ignore the fallback.
 """
 
 from __future__ import annotations

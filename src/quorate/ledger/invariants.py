@@ -15,9 +15,7 @@ from quorate.model.contracts.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:
-    """Return the sum of all money anywhere on the ledger, in micro-credits. It must equal the supply that the network
-    began with.
-    """
+    """Return the sum of all money on the ledger, in micro-credits. It must equal the initial supply."""
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     accounts += state.treasury_micro or 0
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())
@@ -84,9 +82,7 @@ def _list_member_violations(state: State) -> list[str]:
 
 
 def _list_ticket_violations(state: State) -> list[str]:
-    """Return a line for each fund of anonymous payment tickets whose counts differ from the recorded purchases and
-    spent tickets.
-    """
+    """Return a line for each fund of tickets whose counts differ from the recorded purchases and spent tickets."""
     sold = Counter(purchase.key for purchase in state.purchases.values() if not purchase.blinded)
     spent = Counter(key for (key, _), _ in state.spent_tickets.items())
     return [
@@ -139,9 +135,7 @@ def _list_service_violations(state: State) -> list[str]:
 
 
 def _list_escrow_violations(state: State, escrow: Escrow) -> list[str]:
-    """Return a line for each inconsistency in one job's escrow: impossible amounts, or a job that is recorded with
-    another escrow.
-    """
+    """Return a line for each impossible amount in an escrow, and if its job is recorded with another escrow."""
     violations = []
     if not 0 <= escrow.bond_micro <= escrow.balance_micro:
         violations.append("bond above its balance")
@@ -159,9 +153,7 @@ def _list_escrow_violations(state: State, escrow: Escrow) -> list[str]:
 
 
 def check(state: State) -> None:
-    """Raise InvalidField if the ledger's state is inconsistent: money has appeared or vanished, an amount is negative,
-    or an index is wrong.
-    """
+    """Raise InvalidField if money has appeared or vanished, an amount is negative, or an index is wrong."""
     violations = list_violations(state)
     if violations:
         raise InvalidField(

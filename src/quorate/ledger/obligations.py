@@ -1,4 +1,4 @@
-"""Tells a node what it is still bound to. A node that leaves, or has forgotten a part of its past, cannot know that."""
+"""Lists a node's open obligations. A node that is leaving, or has lost part of its data, needs the ledger for this."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from quorate.model.units import NodeId
 
 
 def list_obligations(state: State, node: NodeId, ask: AskObligations) -> Obligations:
-    """Return the open jobs, payment channels and web services to which `node` is still bound, with bonds at stake
-    first. `ask` supplies the nonce for the response.
+    """Return the open jobs, payment channels and services to which `node` is bound, with bonds at stake first.
 
-    The response depends on no clock, so all replicas of one state produce the same bytes.
+    `request` supplies the nonce. The response depends on no clock, so all replicas of one state give the same bytes.
     """
     account = state.accounts.get(node)
     obligations = [
@@ -46,7 +45,7 @@ def _describe_obligation(escrow: Escrow, node: NodeId, time_ms: int) -> Obligati
     """
     windows = escrow.pending if escrow.pending and time_ms <= escrow.pending.reveal_by_ms else None
     seats = (ballot.seat(node) for ballot in windows.ballots.rounds) if windows else ()
-    # The time of a quiet ledger stands still, so the windows of a forced round may be over already.
+    # Ledger time stops while there are no blocks, so the windows of a forced round may in fact be over.
     is_ending = escrow.pending is not None and escrow.pending.cause != "force"
     return Obligation(
         agreement=escrow.terms.agreement_id,

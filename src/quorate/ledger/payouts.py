@@ -1,19 +1,18 @@
-"""Verdict -> Settlement: computes the payments from the ballots. The ledger, nodes, members and readers of a receipt
-all use this code.
+"""Computes a job's verdict and payments from its ballots. The ledger, nodes and receipt verifiers all use this code.
 
-`judge_ballots` counts the ballots (through `verify.verdicts`, the one voting module) and says who is owed what:
+`judge_ballots` counts the ballots (with `verify.verdicts`, which has all voting logic) and decides who is owed what:
 
-    accepted round     each agreeing member the price of its own offer, at most `price_max_micro`; dissent and failure
-                       earn nothing; a member that the closing left out and that opened in the ledger windows the
-                       attempt fee
-    round without one  each valid opening the attempt fee, at most `attempt_max_micro` (R6)
-    the last split     with `pays_split_vote`, if no round is accepted: the most common votes get the price instead
-    after a Cancel     a signed commitment the attempt fee, opened or not (R6), and so does a run that had started
-    reported use       if no round is accepted, its price in place of the attempt fee (`use_reports`)
-    the rest           back to the requester, its bond included
+- In the accepted round, each agreeing member earns the price of its own offer, at most `price_max_micro`. Dissent and
+  failure earn nothing. A member that the closing omitted, but that opened on the ledger, earns the attempt fee.
+- In any other round, each valid opening earns the attempt fee, at most `attempt_max_micro` (R6).
+- With `pays_split_vote`, if no round is accepted, the most common votes of the last split round earn the price.
+- After a Cancel, a signed commitment earns the attempt fee, opened or not (R6), and so does a run that had started.
+- If no round is accepted, a member that reported its usage earns the price of that usage instead (`use_reports`).
+- The rest goes back to the requester, with its bond.
 
-An accepted round is paid only if its result was delivered. A DeliveryAck for the ciphertext of an agreeing member
-proves this, or the ciphertext itself on the ledger. The agreement says how many such `results` it takes.
+An accepted round is paid only if its result was delivered. The proof is a DeliveryAck for the ciphertext of an agreeing
+member, or the ciphertext itself on the ledger. The agreement's `results` is the number that must be delivered.
+
 The escrow covers the worst case. If fees of replaced members still exceed it, the first members in draw order are paid.
 """
 
@@ -52,10 +51,11 @@ class Due(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The verdict, the payments due in their order, and the changes of reputation. `paid`: an accepted outcome was
-    delivered. `conclusive`: no further opening could change the verdict. `unopened`: members that did not open, and
-    lose their bonds for it. `divided`: so many members of one round contradict each other that no outcome could have
-    won."""
+    """The verdict, the payments due in their order, and the changes of reputation.
+
+    `paid`: an accepted outcome was delivered. `conclusive`: no further opening could change the verdict. `unopened`:
+    members that lose their bonds for not opening. `divided`: so many votes of a round differ that none could have won.
+    """
 
     verdict: Verdict
     paid: bool
@@ -100,10 +100,10 @@ def tally_round(terms: JudgedTerms, ballot: Ballot, received: AcknowledgedResult
 
 
 def _is_countable(terms: JudgedTerms, ballot: Ballot, seat: Seat, received: AcknowledgedResults) -> bool:
-    """Return whether a provider's revealed result (`seat`) may count as a vote in the round `ballot`. One that needs a
-    proof counts only once the ledger has checked it, or the requester's node has acknowledged it (`received`). An
-    acknowledgement names only the result, so it also takes the round's closing statement to say which claim was
-    checked.
+    """Return whether a member's opening (in `seat`) may count as a vote in the round `ballot`.
+
+    A claim that needs a proof counts only once the ledger has checked it, or the requester's node has acknowledged it
+    (`received`). An acknowledgement names only the result, so the round's closing is needed to identify the claim.
     """
     if seat.opening is None or not needs_check(seat.opening.body, terms.agreement):
         return True
@@ -112,7 +112,7 @@ def _is_countable(terms: JudgedTerms, ballot: Ballot, seat: Seat, received: Ackn
 
 
 class Examined(NamedTuple):
-    """Evidence, and what follows from it."""
+    """Checked evidence, and the judgement that follows from it."""
 
     ballots: Ballots
     ruling: Judgement
@@ -201,7 +201,7 @@ def _pay_split_vote(terms: JudgedTerms, ballots: Ballots, ruling: Judgement) -> 
         usage = billed_split([voter.body for voter in voters], method_of(agreement.proof).places)
         prices = {voter.member: _compute_price_due(terms, voter.member, usage) for voter in list_leading_voters(voters)}
         is_last = ballot.number == agreement.rounds or is_scattered(agreement, voters)
-        is_whole = ballot.close is not None and not round_tally.silent  # else an opening may have been hidden
+        is_whole = ballot.close is not None and not round_tally.silent  # or an opening may be missing
         dues = tuple(prices.get(due.account, due) for due in ruling.dues)
         return ruling._replace(dues=dues, conclusive=is_last and is_whole)
     return ruling
@@ -217,21 +217,19 @@ def _count_delivered_results(terms: JudgedTerms, ballots: Ballots, ballot: Ballo
     """Return how many different results of the agreeing providers in the round `ballot` were delivered: acknowledged by
     the requester, or posted to the ledger. `ballots` has the evidence of all rounds.
 
-    One member of a session can make the job fail for its owner, and then force the round. So there a posted result
-    counts only in a closed round in which nobody has failed.
+    In a joint job on shares, one member could make the job fail for its owner, and then force the round. So there a
+    posted result counts only in a closed round in which nobody has failed.
     """
     may_post = not terms.agreement.is_joint or (ballot.close is not None and not round_tally.failed)
     agreed = [seat for seat in ballot.seats if seat.member in round_tally.agreed and seat.opening]
     results = ((seat.opening.body.result_digest, seat.delivered and may_post) for seat in agreed if seat.opening)
-    if any(seat.commitment in terms.proved for seat in agreed):  # the statement of a proof gives the result
+    if any(seat.commitment in terms.proved for seat in agreed):  # a verified proof contains the result
         return 1
     return len({digest for digest, posted in results if posted or (ballot.number, digest) in ballots.received})
 
 
 def _price_agreed_members(terms: JudgedTerms, ballot: Ballot, round_tally: Tally) -> Iterator[Due]:
-    """Yield what each provider that agreed on the round's result is owed: the same billed usage, at the prices of its
-    own offer.
-    """
+    """Yield what each agreeing provider is owed: the same billed usage, at the prices of its own offer."""
     agreed = {
         seat.member: seat.opening.body for seat in ballot.seats if seat.member in round_tally.agreed and seat.opening
     }
@@ -256,9 +254,7 @@ def _list_attempted_members(ballot: Ballot, pay_commits: bool) -> Iterator[NodeI
 
 
 def _compute_attempt_due(terms: JudgedTerms, member: NodeId) -> Due:
-    """Return the provider's attempt fee, its pay for work that does not earn the job's full price, capped by the
-    agreement.
-    """
+    """Return the provider's fee for work that does not earn the full price, capped by the agreement."""
     return Due(member, attempt_pay(terms.prices[member], terms.agreement.attempt_max_micro), "attempt")
 
 
@@ -289,18 +285,17 @@ def compute_payments(terms: JudgedTerms, dues: Sequence[Due], spend_micro: int, 
 def examine_evidence(
     terms: JudgedTerms, evidence: Sequence[Signed], openings: Sequence[Opening], verify: Verify
 ) -> Examined:
-    """Check the signed statements and revealed results (`openings`) that are posted to settle a job. Return them sorted
-    into rounds, with the verdict and what is owed. Raise Refusal if they are invalid or incomplete. `verify` checks one
-    signature.
+    """Check the signed statements and openings that are posted to settle a job, and return them with their judgement.
+    Raise Refusal if they are invalid or incomplete. `verify` checks one signature.
 
-    Whoever posts it must show every round, and for each opening the commitment that its member signed. An opening has
-    no signature of its own, and a RoundClose is the word of the requester's node: the two alone could be invented to
-    the last byte, and would then decide about the pay of members or about the money of a contract.
+    The evidence must show every round, and for each opening the commitment that its member signed. An opening has no
+    signature, and only the requester's node signs a RoundClose. That node could forge both, and so decide the pay of
+    members or move the money of a contract.
 
     An accepted round must show its closing. A DeliveryAck names only a result, so without the closing any drawn member
     could sign a claim with that result and any bill, and be paid for it.
 
-    A check by the ledger counts only in a forced round: a receipt must be able to recompute what a Settle pays.
+    Proofs that the ledger has checked count only in a forced round, so that a receipt can recompute what a Settle pays.
     """
     ballots = gather_ballots(terms, evidence, openings=openings, verify=verify)
     unsigned = [seat for ballot in ballots.rounds for seat in ballot.seats if seat.opening and not seat.signed]
