@@ -46,8 +46,8 @@ def draw_panel(state: State, call: Incoming[DrawPanel]) -> Done:
     if not state.draws_in_next_block:
         return done
     # This block only checks that there are enough candidates. The next block draws the panel.
-    asked = (*(state.undrawn_panels.get(key) or ()), call.signer + call.id)
-    return Done(replace(state, undrawn_panels=state.undrawn_panels.put(key, asked)))
+    requests = (*(state.undrawn_panels.get(key) or ()), call.signer + call.id)
+    return Done(replace(state, undrawn_panels=state.undrawn_panels.put(key, requests)))
 
 
 def select_panel(state: State, key: Digest, block: BlockContext) -> Done:
@@ -195,10 +195,10 @@ def _list_candidates(state: State, now: int, contract: Contract, beacon: Digest)
     `beacon` chooses the node, in a draw that is separate from the order of the providers. With one draw for both, an
     operator with many nodes would usually come first.
     """
-    standing = (
+    fitting = (
         _find_fitting_offer(state, now, provider, contract) for provider, item in state.accounts.items() if item.offers
     )
-    offers = {offer.provider: offer for offer in standing if offer is not None}
+    offers = {offer.provider: offer for offer in fitting if offer is not None}
     chosen: dict[str, Offer] = {}
     for provider in panel_order(offers, digest("panel-node", beacon)):
         chosen.setdefault(state.accounts[provider].operator, offers[provider])

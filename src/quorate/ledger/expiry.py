@@ -97,8 +97,8 @@ def _sweep_services(state: State, now_ms: int) -> State:
             )
         if not row.is_live and not row.is_refunded and row.ended_ms + LAST_BILL_MS <= now_ms:
             state, row = refund_service(state, row)
-        is_news = state.rules.enforces_rent and has_lapsed(row.record, row.ended_ms)
-        if row.is_refunded and row.ended_ms + (KEPT_DAYS * DAY_MS if is_news else RETAIN_MS) <= now_ms:
+        is_lapsed = state.rules.enforces_rent and has_lapsed(row.record, row.ended_ms)
+        if row.is_refunded and row.ended_ms + (KEPT_DAYS * DAY_MS if is_lapsed else RETAIN_MS) <= now_ms:
             state = replace(state, services=state.services.without(key))
         elif row is not before:
             record = msgspec.structs.replace(row.record, revision=row.record.revision + 1)

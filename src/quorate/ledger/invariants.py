@@ -59,7 +59,9 @@ def list_violations(state: State) -> list[str]:
         if state.ids.get(contract[:ID_BYTES]) != contract:
             violations.append(f"contract {contract.hex()[:16]}: its id leads elsewhere")
     for agreement, escrow in state.escrows.items():
-        violations += (f"escrow {agreement.hex()[:16]}: {fault}" for fault in _list_escrow_violations(state, escrow))
+        violations += (
+            f"escrow {agreement.hex()[:16]}: {problem}" for problem in _list_escrow_violations(state, escrow)
+        )
     return violations
 
 
@@ -130,7 +132,7 @@ def _list_service_violations(state: State) -> list[str]:
             < len(record.members),
             "owes another sum": record.meter.owed_micro != sum(amount for _, amount in row.debts),
         }
-        violations += (f"service {record.name}: {fault}" for fault, is_so in broken.items() if is_so)
+        violations += (f"service {record.name}: {problem}" for problem, is_broken in broken.items() if is_broken)
     return violations
 
 

@@ -8,7 +8,7 @@ from quorate.model.networks.node_departure import OBLIGATIONS_MAX, AskObligation
 from quorate.model.units import NodeId
 
 
-def list_obligations(state: State, node: NodeId, ask: AskObligations) -> Obligations:
+def list_obligations(state: State, node: NodeId, request: AskObligations) -> Obligations:
     """Return the open jobs, payment channels and services to which `node` is bound, with bonds at stake first.
 
     `request` supplies the nonce. The response depends on no clock, so all replicas of one state give the same bytes.
@@ -23,7 +23,7 @@ def list_obligations(state: State, node: NodeId, ask: AskObligations) -> Obligat
     channels = (key for key, item in state.channels.items() if node in (item.opened.node, item.opened.payee))
     return Obligations(
         network=state.network,
-        nonce=ask.nonce,
+        nonce=request.nonce,
         offered_ms=max((state.offers[key].issued_ms for key in account.offers), default=0) if account else 0,
         agreements=len(obligations) + sum(_may_concern(undrawn, node) for undrawn in state.undrawn.values()),
         channels=tuple(sorted(channels)[:OBLIGATIONS_MAX]),
