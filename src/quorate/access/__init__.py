@@ -1,1 +1,1 @@
-"""The rules of access to a node, without IO: who may do what, and how much (docs/adr/access.md)."""
+"""A node's access rules, without IO: who may do what, and within which limits (docs/adr/access.md)."""

@@ -1,4 +1,4 @@
-"""`Caller` and `Scope`: who calls, and what each role may do."""
+"""The identity of an API caller (`Caller`), the permissions (`Scope`), and the permissions of each role."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ALL_HOLDERS = b"holders of tickets"
 
 
 class Scope(StrEnum):
-    """What an endpoint needs. The last three follow from how a caller is known, so nobody can give them."""
+    """A permission that an endpoint requires. The last three follow from authentication, and cannot be granted."""
 
     JOBS_READ = "jobs:read"
     JOBS_SUBMIT = "jobs:submit"
@@ -47,7 +47,7 @@ _SENTENCES = {
 GIVEN = tuple(scope for scope in Scope if scope not in _SENTENCES)
 KNOWN = frozenset({Scope.PUBLIC, Scope.SIGNED_IN})
 OF_AGENT = frozenset({Scope.CLAUSES_READ, Scope.CLAUSES_WRITE})
-"""The agent acts with the keys of the node's owner. So only operators reach it, and they see all of its cases."""
+"""The agent's scopes. The agent uses the node owner's keys, so only operators get them, and they see all its cases."""
 _VIEWER = KNOWN | {Scope.JOBS_READ, Scope.RESULTS_READ}
 _SUBMITTER = _VIEWER | {Scope.JOBS_SUBMIT, Scope.JOBS_CANCEL, Scope.GRANTS_WRITE}
 ROLES: dict[RoleName, frozenset[Scope]] = {
@@ -59,9 +59,12 @@ ROLES: dict[RoleName, frozenset[Scope]] = {
 
 
 class Caller(msgspec.Struct, frozen=True, eq=False):
-    """Who asks. `identities` has the accounts of the tenant, and grows when somebody joins it. It is None for the owner
-    and the owner's tokens, who see everything. `space` is the id of the tenant, which no later tenant of the same name
-    has. `account` is the key that has signed in. `credential` is the id of the session or token."""
+    """The sender of an API request.
+
+    `identities` is the live set of the tenant's accounts, or None for the owner and the owner's tokens, who see
+    everything. `space` is the tenant's id, which is never reused, even for a later tenant of the same name. `account`
+    is the key that signed in, and `credential` is the id of the session or token.
+    """
 
     name: str
     via: Via
@@ -74,12 +77,12 @@ class Caller(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def holder(self) -> str:
-        """The person or token. It is the same for all sessions of one key."""
+        """An id for the person or token, which is the same for all sessions of one key."""
         return self.account.hex() if self.account else self.credential or self.name
 
     @property
     def party(self) -> bytes:
-        """Who shares one part of the node's memory and disk. Tickets are cheap, so all their holders are one party."""
+        """The group whose memory and disk use is counted together. Tickets are cheap, so all holders form one group."""
         return ALL_HOLDERS if self.space == self.account else self.space
 
     def sees(self, account: bytes) -> bool:
@@ -89,7 +92,7 @@ class Caller(msgspec.Struct, frozen=True, eq=False):
         return self.sees(signed.signer)
 
     def shares(self, space: bytes) -> bool:
-        """Whether the things of this tenant are the caller's."""
+        """Return whether the caller may access the resources of the tenant whose id is `space`."""
         return self.identities is None or (bool(space) and space == self.space)
 
     def require(self, scope: Scope, deed: str) -> None:
@@ -105,7 +108,7 @@ class Caller(msgspec.Struct, frozen=True, eq=False):
         raise NotAllowed(f"you may not {deed}", field="scope", limit=scope.value, fix=fix)
 
     def require_all(self, scopes: Iterable[Scope], deed: str) -> None:
-        """Nobody gives or takes away more than they have."""
+        """Raise unless the caller has all of `scopes`. A caller may grant or revoke only scopes that it has."""
         for scope in sorted(scopes):
             self.require(scope, deed)
 
@@ -119,7 +122,7 @@ def stranger(address: str) -> Caller:
 
 
 def holder_of_ticket(account: NodeId, session: str) -> Caller:
-    """A key that has redeemed a ticket. It is alone in a space of its own, and belongs to no tenant."""
+    """Return the caller for a key that has redeemed a ticket. It has its own `space`, and belongs to no tenant."""
     scopes = _SUBMITTER - {Scope.GRANTS_WRITE}
     return Caller(account.hex()[:16], "session", scopes, frozenset({account}), "", account, account, session)
 

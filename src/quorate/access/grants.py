@@ -1,4 +1,4 @@
-"""The rules of grants: what a grant must be, and what it opens."""
+"""Validates grants, and defines what each kind of grant gives access to."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ OPENS: dict[GrantKind, tuple[str, tuple[Scope, ...]]] = {
     "data": ("data", (Scope.RESULTS_READ, Scope.JOBS_SUBMIT)),
     "function": ("contract", (Scope.JOBS_READ, Scope.JOBS_SUBMIT)),
 }
-"""The kind of thing that a grant names, and the scopes of the endpoints that reach it. The recipient needs these scopes
-too. No grant lets anybody cancel, wrap or grant."""
+"""For each kind of grant: the kind of resource, and the scopes of the endpoints that it opens. The recipient must also
+have these scopes. No grant allows cancelling a job, wrapping keys or making further grants."""
 
 
 def opens(kind: GrantKind, thing_kind: str, scope: Scope) -> bool:
@@ -27,13 +27,14 @@ def opens(kind: GrantKind, thing_kind: str, scope: Scope) -> bool:
 
 
 def check_grantee(grantee: Grantee, network: Digest, account: NodeId) -> None:
-    """Raises a PeerError unless the bundle has signed this key for `account`. The caller knows whose bundle it is."""
+    """Raise PeerError unless the bundle signed its seal key for `account`. The caller must check who owns the
+    bundle."""
     verify(account, grantee.bundle, GRANTEE_DOMAIN, network, seal_key_digest(grantee.seal_key), grantee.signature)
     check_seal_public(grantee.seal_key)
 
 
 def check_order(order: GrantOrder, network: Digest, node: NodeId, now_ms: int, signer: NodeId) -> None:
-    """`signer` is the account whose keys the order shows."""
+    """Validate a request for a grant, and its signature. `signer` is the account that owns the request's key bundle."""
     grant = order.grant
     left_ms = grant.expires_ms - now_ms
     is_call = grant.kind == "function"

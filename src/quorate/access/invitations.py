@@ -1,4 +1,4 @@
-"""The line with which a person joins a tenant. It says where the API is and whom to expect there."""
+"""The invitation line with which a person joins a tenant: the API's address, the node's identity, and a secret."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class InvitationLine(msgspec.Struct, frozen=True, array_like=True):
 
 
 def read_line(text: str) -> InvitationLine:
-    """Finds the line in a pasted text. Raises a UserError, which quotes nothing of the secret."""
+    """Find and parse the invitation in pasted text. Raises a UserError, which never quotes the secret."""
     text = unquoted(text)
     starts = (found.start() for found in islice(re.finditer(r"\s?".join(PREFIX), text), _STARTS_MAX))
     lines = {line for start in starts if (line := _line_at_start(text[start : start + 2 * LINE_CHARACTERS_MAX]))}
@@ -55,7 +55,7 @@ def read_line(text: str) -> InvitationLine:
 
 
 def _line_at_start(text: str) -> InvitationLine | None:
-    """Only the checksum tells where a wrapped line ends, and the letter goes on."""
+    """Parse the invitation at the start of `text`. It may be wrapped, so join words until the checksum matches."""
     pieces = re.split(r"[^A-Za-z0-9_\s-]", text, maxsplit=1)[0].split()
     for word in accumulate(pieces[:_PIECES_MAX]):
         try:

@@ -10,7 +10,7 @@ from quorate.model.responses.access_views import Quotas, QuotaUse
 from quorate.model.units import DAY_MS
 
 BURST_S = 5
-"""A caller that has rested may use the points of so many seconds at once."""
+"""A caller that has been idle may spend this many seconds' worth of rate points at once."""
 SOON_S = 5
 _WORDS = {
     "jobs_open": ("open jobs", "wait for a job to end", "--jobs-open"),
@@ -21,7 +21,7 @@ _WORDS = {
 
 
 class RateBucket:
-    """The rate of one caller. It remembers the time until which the caller's points are spent."""
+    """A token bucket for one caller, stored as the time up to which the caller's points are already spent."""
 
     __slots__ = ("_spent_until_us", "refused_ms")
 
@@ -30,7 +30,7 @@ class RateBucket:
         self.refused_ms: int | None = None
 
     def take(self, weight: int, rate: int, now_ms: int) -> None:
-        """Raises TooFast, and then takes nothing. A full bucket pays for any endpoint."""
+        """Spend `weight` points, or raise TooFast and spend none. The cost is capped at one full bucket."""
         now_us, burst_us = now_ms * 1000, BURST_S * 1_000_000
         until_us = max(self._spent_until_us, now_us) + min(weight * 1_000_000 // rate, burst_us)
         if (early_us := until_us - now_us - burst_us) > 0:
@@ -41,13 +41,13 @@ class RateBucket:
 
 
 def require_within(quotas: Quotas, used: QuotaUse, more: QuotaUse, now_ms: int) -> None:
-    """Raises QuotaReached unless all of `more` fits."""
+    """Raise QuotaReached if adding `more` to `used` would exceed a quota."""
     for field, (unit, fix, option) in _WORDS.items():
         most = getattr(quotas, field)
         has = getattr(used, field)
         wants = getattr(more, field)
         if wants and most is not None and has + wants > most:
-            # An open job counts with its highest price, and usually gives most of that back.
+            # An open job counts at its maximum price, most of which is usually refunded, so a retry may soon succeed.
             is_daily = field == "upload_day_bytes" or (field == "spend_day_micro" and not used.jobs_open)
             shown = partial(in_credits, unit=False) if field == "spend_day_micro" else "{:,}".format
             raise QuotaReached(

@@ -1,4 +1,4 @@
-"""Undoes what mail and chat do to an invitation: they quote it, indent it, and break its line anywhere."""
+"""Removes the quote marks, indentation and line wrapping that mail and chat programs add to an invitation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 def unquoted(text: str) -> str:
-    """The words of the text, with one space or one line end between them."""
+    """Return the text without quote marks and invisible characters, with one space or newline between its words."""
     if len(text) > PASTE_BYTES_MAX:
         raise TooLarge(
             "the text that should contain the invitation is too long",
@@ -22,14 +22,14 @@ def unquoted(text: str) -> str:
             limit=f"{PASTE_BYTES_MAX:,} bytes",
             fix="pass only the line with the invitation",
         )
-    # Quoted-printable mail ends a broken line with =, and a shell with a backslash.
+    # A continued line ends with = in quoted-printable mail, and with a backslash in a shell.
     whole = re.sub(r"[=\\]\r?\n", "", text.translate(_INVISIBLE))
     lines = (" ".join(re.sub("[>|]", " ", line).split()) for line in whole.splitlines())
     return "\n".join(filter(None, lines))
 
 
 def the_only(found: set[T]) -> T:
-    """A reply may quote the same invitation again. Of different ones, none is chosen."""
+    """Return the only invitation in `found`, or raise if there are several. Repeated copies of one count once."""
     if len(found) > 1:
         what = f"the text contains {len(found)} different invitations"
         raise InvalidField(what, field="invitation", fix="pass only the invitation that is meant for you")

@@ -1,4 +1,4 @@
-"""Tenants and tokens as a node saves them, and how people come and go."""
+"""The stored records of tenants, tokens and invitations, and the functions that add and remove a tenant's people."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PAYMENT_MS = 2 * CLOCK_SKEW_MS_MAX
 
 
 class SavedToken(msgspec.Struct, frozen=True):
-    """`maker` is the `holder` of the caller who made it. `space` is empty for a token of the owner."""
+    """A stored token. `maker` is its creator's `Caller.holder`. `space` is the tenant's id, or empty for the owner."""
 
     id: str
     check: bytes
@@ -31,8 +31,8 @@ class SavedToken(msgspec.Struct, frozen=True):
 
 
 class SavedInvitation(msgspec.Struct, frozen=True):
-    """An invitation for one key. Once it is `used_by` one, `expires_ms` is also the end of the transfer of what is
-    `owed_micro`. So a join that is repeated repeats the same transfer, which the ledger applies once."""
+    """An invitation for one key. After it is used, `expires_ms` is also the expiry of the transfer of `owed_micro`. A
+    repeated join therefore creates an identical transfer, which the ledger applies only once."""
 
     check: bytes
     role: RoleName
@@ -43,8 +43,8 @@ class SavedInvitation(msgspec.Struct, frozen=True):
 
 
 class Tenant(msgspec.Struct, frozen=True):
-    """A key that has lost its role stays among the `people`, because its jobs stay the tenant's. Nobody signs
-    in while the tenant is `paused`."""
+    """A stored tenant. A key that has lost its role stays in `people` with the role None, because its jobs still belong
+    to the tenant. Nobody can sign in while the tenant is `paused`."""
 
     space: bytes
     name: str
@@ -70,7 +70,7 @@ def invitation_check(secret: bytes) -> Digest:
 
 
 def is_paid(role: RoleName) -> bool:
-    """Whether a newcomer in this role gets credits."""
+    """Return whether a person who joins with this role receives credits."""
     return Scope.JOBS_SUBMIT in ROLES[role]
 
 
@@ -87,7 +87,7 @@ def with_invitation(tenant: Tenant, welcome: SavedInvitation, now_ms: int) -> Te
 
 
 def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[Tenant, SavedInvitation]:
-    """The tenant with one more key, or with another role for it. The same key may repeat this, without effect."""
+    """Redeem an invitation, and return the updated tenant and invitation. A repeat by the same key changes nothing."""
     welcome = tenant.welcome(check)
     if welcome is None or welcome.expires_ms <= now_ms or welcome.used_by not in (b"", account):
         raise no_invitation()
@@ -105,7 +105,8 @@ def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[
 
 
 def with_role(tenant: Tenant, account: NodeId, role: RoleName | None) -> Tenant:
-    """Another role ends the invitations that this key has made or used, so that it cannot come back by them."""
+    """Set an account's role. A change revokes the invitations that it made or used, so it cannot regain the old
+    role."""
     if tenant.people.get(account) == role:
         return tenant
     kept = tuple(one for one in without_maker(tenant, account.hex()).invitations if one.used_by != account)

@@ -1,4 +1,4 @@
-"""The text of tokens and sessions, and the challenges with which a key signs in."""
+"""The format of tokens and sessions, and the challenges with which a key signs in."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ TOKEN, SESSION = "qt1", "qs1"
 SESSION_MS = 15 * 60_000
 CHALLENGE_MS = 60_000
 OWN_SOCKET = "socket"
-"""The API for which a key signs at the socket under its own QUORATE_HOME. Nobody can stand in between there."""
+"""The API address that a key signs for when it uses the socket in its own QUORATE_HOME, where no relay is possible."""
 _SALT_BYTES = 16
 _BEARER = re.compile(r"(?i:bearer) +(q[ts]1_([0-9a-f]{16})_[0-9a-f]{64})")
 
 AccountOf = Callable[[KeyBundle], NodeId]
-"""The account for which keys sign now. It raises WrongKey for keys that were replaced."""
+"""A function that returns the current account of a key bundle. It raises WrongKey for keys that were replaced."""
 
 
 class Bearer(NamedTuple):
-    """A token or session. The node keeps only `id` and `check`. The secret is random, so a fast hash is enough."""
+    """A token or session. The node stores only `id` and the hash `check`. A fast hash suffices for a random secret."""
 
     text: str
     id: str
@@ -58,8 +58,8 @@ def signed_in(identity: Identity, challenge: SignIn, door: str) -> SignInOrder:
 
 
 class Challenges:
-    """A nonce proves by itself that this process has made it. So open challenges take no memory, and none of them
-    outlives a restart, at which the used ones are forgotten."""
+    """Issues and verifies sign-in challenges. Each nonce is authenticated with a key that only this process has, so
+    open challenges take no memory, and all become invalid at a restart, when the list of used nonces is lost."""
 
     def __init__(self, network: Digest, node: NodeId, draw: RandomBytes, account_of: AccountOf) -> None:
         self._account_of = account_of
@@ -78,8 +78,8 @@ class Challenges:
         return SignIn(network=self._network, node=self._node, door="", nonce=nonce, expires_ms=Millis(expires_ms))
 
     def answered_by(self, order: SignInOrder, addresses: Sequence[str], now_ms: int) -> NodeId:
-        """The account that has signed a challenge for one of `addresses`, which is then used up. Raises NotSignedIn,
-        or WrongKey."""
+        """Verify and use up a challenge that was signed for one of `addresses`, and return the signer's account. Raises
+        NotSignedIn or WrongKey."""
         asked, account = order.sign_in, self._account_of(order.bundle)
         made = self._challenge(asked.nonce[:_SALT_BYTES], asked.expires_ms)
         if not compare_digest(value_digest(replace(made, door=asked.door)), value_digest(asked)):
@@ -99,13 +99,13 @@ class Challenges:
         except PeerError:
             raise _refused("the signature on the sign-in challenge is invalid") from None
         while self._used and self._used[oldest := next(iter(self._used))] <= now_ms:
-            self._forgotten_ms = max(self._forgotten_ms, self._used.pop(oldest))  # the clock may be set back
+            self._forgotten_ms = max(self._forgotten_ms, self._used.pop(oldest))  # in case the clock is set back
         self._used[asked.nonce] = asked.expires_ms
         return account
 
 
 def _place(url: str) -> object:
-    """Equal for all spellings of one address."""
+    """Return a value that is equal for all spellings of the same address."""
     try:
         parts = urlsplit(url)
         usual_port = {"http": 80, "https": 443}[parts.scheme]

@@ -1,5 +1,4 @@
-"""Measures the code of the enclave. Its launcher measures the files that it starts; a client measures its own copy of
-them, and demands the same."""
+"""Hashes the enclave's code. A client requires that the launcher's measurement equals that of its own copy."""
 
 from __future__ import annotations
 
@@ -10,11 +9,11 @@ from pathlib import Path
 
 PACKAGE = Path(__file__).parents[1]
 FOLDERS = ("attestation", "crypto", "enclave", "execute", "files", "language", "model", "mpc", "privacy")
-"""With the files beside them, these have all that the enclave and its workers import of Quorate."""
+"""With `__init__.py` and `errors.py`, these packages hold all Quorate code that the enclave and its workers import."""
 
 
 def measured_files(package: Path) -> list[str]:
-    """Their names from `package` on, sorted."""
+    """Return the sorted paths of the measured files, relative to `package`."""
     names, start = ["__init__.py", "errors.py"], len(str(package)) + 1
     for top in FOLDERS:
         for folder, inner, files in os.walk(package / top):
@@ -24,7 +23,7 @@ def measured_files(package: Path) -> list[str]:
 
 
 def measure(package: Path) -> bytes:
-    """SHA-384 over the name and content of each file. Python and the libraries are not measured. Raises OSError."""
+    """Return the SHA-384 of all file names and contents. Python and libraries are not measured. Raises OSError."""
     hasher = sha384()
     for name in measured_files(package):
         with open(f"{package}/{name}", "rb", buffering=0) as file:

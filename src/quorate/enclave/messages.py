@@ -1,4 +1,4 @@
-"""The messages between a launcher and its enclave. None of them holds plaintext of a job, or a private key."""
+"""The messages between a launcher and its enclave. None of them contains a job's plaintext or a private key."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.model.units import Digest, NodeId
 
 
 class EnclaveSetup(Frame, frozen=True):
-    """The first message: what the enclave needs for its own workers. `artefacts` and `runtimes` are folders."""
+    """The first message: the settings for the enclave's workers. `artefacts` and `runtimes` are directories."""
 
     slots: int
     memory_bytes_max: int
@@ -29,19 +29,19 @@ class ShownKey(Frame, frozen=True):
 
 
 class TryOut(Frame, frozen=True):
-    """The self-test: unwrap a secret for the key of `TRIAL`, and run a known program."""
+    """The self-test request: decrypt a secret that is wrapped for the `TRIAL` key, and run a known program."""
 
     wrapped: bytes
 
 
 class TriedOut(Frame, frozen=True):
-    """`secret` is empty if the program gave a wrong result."""
+    """The self-test response: the decrypted secret, or empty bytes if the program gave a wrong result."""
 
     secret: bytes
 
 
 class RunSealed(Frame, frozen=True):
-    """`job` is the encoded job. `modules` and `further` are the blobs that it names, in their order."""
+    """A request to run the encoded `job`. `modules` and `further` hold the blobs that the job lists, in order."""
 
     job: bytes
     agreement: Digest
@@ -54,7 +54,7 @@ class RunSealed(Frame, frozen=True):
 
 
 class SealedRun(Frame, frozen=True):
-    """The claim, its two sealed blobs, and the public key that opened the input."""
+    """A finished run: the claim, the sealed result and log, and the public key for which the input was sealed."""
 
     body: ClaimBody
     result: bytes
@@ -63,7 +63,7 @@ class SealedRun(Frame, frozen=True):
 
 
 class NoRun(Frame, frozen=True):
-    """`reason` has the kind of the fault and nothing of the input. It is empty after a cancellation."""
+    """A run that failed. `reason` gives the kind of error without quoting the input, and is empty if cancelled."""
 
     reason: str
 
@@ -84,11 +84,11 @@ EnclaveOrder = ShowKey | TryOut | RunSealed | LookAtRun | StopRun
 EnclaveAnswer = ShownKey | TriedOut | SealedRun | NoRun | RunSeen
 TRIAL = ShowKey(Digest(bytes(32)), Digest(bytes(32)))
 TRIAL_INFO = b"self-test of the enclave"
-"""No wrap of a job has this context, so the self-test opens none."""
+"""The encryption context of the self-test. Jobs never use it, so the self-test cannot decrypt a job's key."""
 
 
 class Enclave(Protocol):
-    """One life of an enclave. `ask` raises WorldError once it is over."""
+    """A running enclave. `ask` sends it a request, and raises WorldError once the enclave has stopped."""
 
     async def ask(self, order: EnclaveOrder) -> EnclaveAnswer: ...
 

@@ -1,4 +1,5 @@
-"""The process of the enclave. It talks to its launcher over its standard input, and ends with it. It writes no log."""
+"""The enclave process. Its standard input is a socket to the launcher, and it exits with the launcher. It never
+logs."""
 
 from __future__ import annotations
 

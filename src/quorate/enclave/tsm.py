@@ -1,6 +1,6 @@
-"""Reads the reports of an SEV-SNP or TDX guest through configfs-tsm, which Linux has from 6.7 on (docs/adr/privacy.md).
+"""Reads attestation reports in an SEV-SNP or TDX guest through configfs-tsm (Linux 6.7+; see docs/adr/privacy.md).
 
-It was never run on real hardware. It follows the kernel's Documentation/ABI/testing/configfs-tsm.
+This code follows the kernel's Documentation/ABI/testing/configfs-tsm, but has never been run on real hardware.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ _CHAIN = (
 
 @dataclass(frozen=True)
 class TsmReader:
-    """The folder `vendor` has what the kernel does not give. It is read for each report, since collateral expires."""
+    """Reads reports from the kernel, and certificates and collateral from `vendor` (each time, since they expire)."""
 
     vendor: Path
     reports: Path
 
     def attest(self, report_data: bytes) -> Attestation:
-        """Evidence that is not verified yet. It may block for seconds. Raises WorldError."""
+        """Return unverified evidence for `report_data`. This may block for seconds. Raises WorldError."""
         if not self.reports.is_dir():
             said = f"{self.reports} is missing, and reports in Azure's virtual TPM are not read"
             raise _failed(said, "use an SEV-SNP or TDX guest with Linux 6.7 or later, and load sev-guest or tdx-guest")
@@ -47,7 +47,7 @@ class TsmReader:
         try:
             entry.mkdir()
             try:
-                return decode(encode(self._evidence(entry, report_data)), Attestation)  # holds it to its bounds
+                return decode(encode(self._evidence(entry, report_data)), Attestation)  # checks the size limits
             finally:
                 entry.rmdir()
         except OSError as fault:
@@ -88,7 +88,8 @@ class TsmReader:
 
 
 def _certificates_in(table: bytes) -> list[bytes]:
-    """Each row has a GUID, an offset and a length; one of zeros ends them. Hosts differ in the GUID's byte order."""
+    """Return the AMD certificates in the host's table, whose rows are (GUID, offset, length) up to a zero GUID. Hosts
+    differ in the GUID's byte order, so both orders are accepted."""
     found = []
     for guid, start, size in _ROW.iter_unpack(table[: len(table) - len(table) % _ROW.size]):
         if not any(guid):

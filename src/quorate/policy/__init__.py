@@ -1,1 +1,1 @@
-"""What may run where: named rules that allow or deny, and the one function that decides by them."""
+"""Policies: named rules that allow or deny jobs, offers and readers, and the function that evaluates them."""

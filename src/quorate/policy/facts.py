@@ -1,7 +1,7 @@
-"""The facts that the rules of a policy may read, at each of the four places where it is asked.
+"""The facts that policy rules can read at each of the four decision points ("places").
 
-Every field is always there, so a rule can only miss a field that is mistyped. The claims of credentials are the
-exception: `offer.proven` and `reader.proven` always have `region`, and any other claim only if it was shown.
+The fields are fixed, so a mistyped field can be detected. Credential claims are the exception: `offer.proven` and
+`reader.proven` always have `region`, but have any other claim only if a credential with it was presented.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from quorate.verify.methods import method_of
 AskedAt: TypeAlias = Literal["start", "offer", "provider", "read"]
 Fields: TypeAlias = dict[str, Any]
 BESIDE_JOB: dict[AskedAt, str] = {"start": "quota", "offer": "offer", "provider": "buyer", "read": "reader"}
-"""Each place has `job`, and one variable of its own."""
+"""The variable that rules can read at each decision point, in addition to `job`."""
 SAMPLE: dict[str, Fields] = {
     "job": {
         **dict.fromkeys((*LABELS, "clause", "step", "requester", "kind", "program", "proof", "privacy"), ""),
@@ -42,14 +42,15 @@ SAMPLE: dict[str, Fields] = {
     "buyer": {"node": "", "operator": ""},
     "reader": {"name": "", "tenant": "", "account": "", "via": "session", "proven": {"region": ""}},
 }
-"""Every field, with a value of its type."""
+"""Every field of every variable, with an example value of its type."""
 SAME_KINDS = {PINNED_CONTAINER: CONTAINER}
-"""Pins change nothing for a rule about containers."""
+"""A container with locked versions counts as an ordinary container in rules."""
 OLDER_KINDS = {NATIVE: (RUNTIME, CONTAINER)}
-"""A policy that does not name a kind may be older than it. It must then also allow the job as each of these kinds, so
-that "no scripts" and "no containers" keep their sense."""
+"""A policy that does not mention a job kind may predate it. The policy must then also allow the job as each of these
+older kinds, so that rules such as "no scripts" and "no containers" keep their meaning."""
 JAIL_LAYERS = {NATIVE: LAYERS}
-"""An offer lists the layers of its WebAssembly workers. For a job in another jail, only those of that jail count."""
+"""The isolation layers of job kinds that have their own jail. They replace the offer's list, which is for
+WebAssembly."""
 
 
 class Question(msgspec.Struct, frozen=True):
@@ -68,8 +69,8 @@ class Question(msgspec.Struct, frozen=True):
 
 
 class JobQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """All that is asked before a job starts. `open` counts the other jobs of its region that are under way. The log
-    keeps this beside each decision, so that the decision can be made again."""
+    """The inputs of the policy decisions before a job starts. `open` counts the other running jobs of its region. The
+    log stores these inputs with each decision, so that the decision can be replayed."""
 
     job: Fields
     open: int
@@ -77,7 +78,7 @@ class JobQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def job_facts(core: JobCore) -> Fields:
-    """`privacy` is the word of `--privacy`. A rule that demands an enclave needs `simulated` to demand a real one."""
+    """Return the fields of `job`. `privacy` is as in `--privacy`; to demand a real enclave, also test `simulated`."""
     tier = tier_of(core)
     is_voted_model = core.output_media == TENSORS and core.program.dependencies
     return {
@@ -100,8 +101,8 @@ def job_facts(core: JobCore) -> Fields:
 
 
 def offer_facts(offer: Offer, operator: str, claims: IssuersClaims) -> Fields:
-    """`claims` has what each issuer vouches for. Each policy makes `proven` of those that it trusts. If no ledger has
-    proven the operator, the field is missing, and a rule that needs it fails."""
+    """Return the fields of `offer`. Each policy derives `proven` from the `claims` of the issuers that it trusts.
+    `operator` is omitted unless a ledger has confirmed it, so a rule that reads it then fails."""
     return {
         "provider": did_of(offer.provider),
         **({"operator": operator} if operator else {}),
@@ -116,7 +117,7 @@ def offer_facts(offer: Offer, operator: str, claims: IssuersClaims) -> Fields:
 
 
 def proven_by(issuers: Iterable[str], claims: IssuersClaims) -> Fields:
-    """A claim on which two trusted issuers disagree is not proven."""
+    """Merge the claims of the trusted `issuers`, and omit any claim on which two of them disagree."""
     said = [claims[issuer] for issuer in issuers if issuer in claims]
     if len(said) == 1:
         return {"region": "", **said[0]}

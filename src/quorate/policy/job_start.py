@@ -1,7 +1,7 @@
-"""Judges a job before it starts: the rules for its start, its region's quota, and the offers that are left.
+"""Evaluates policies before a job starts: the start rules, the quota of the job's region, and the offer rules.
 
-The ledger draws the members of a contract call or a jury, and no requester may narrow that draw. So such a job starts
-only if the rules for offers allow it whoever the provider is.
+The ledger draws the members of a contract call or a jury, and a requester may not restrict that draw. Such a job
+therefore starts only if the offer rules allow it regardless of the provider.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ NOT_CHOSEN = "it needs the provider, and the ledger draws those of this job; let
 
 
 class JobRuling(NamedTuple):
-    """`is_full`: only the quota is in the way, so the job may come again. `offers` has a decision for each offer."""
+    """The decisions on a job's start and on each offer. `is_full` means that only the quota blocks it, so retry
+    later."""
 
     start: Decision
     is_full: bool = False
@@ -45,7 +46,7 @@ class JobRuling(NamedTuple):
         return "; ".join((self.start.worded(wording), *(self._removals(wording) if self.start.allowed else ())))
 
     def lack(self, places: int) -> str:
-        """What an allowed job with so many places has to wait for, if anything."""
+        """Describe what the job must wait for (quota, or enough allowed offers for `places` members), or return ""."""
         if self.is_full:
             return f"for room under {self.start.reason}"
         is_short = self.start.allowed and self.left_out and self.providers < places
@@ -56,7 +57,7 @@ class JobRuling(NamedTuple):
         return [wording.say("policy_left_out", count=count, offers=len(self.offers), reason=why) for why, count in gone]
 
     def require(self) -> None:
-        """Raises PolicyRefused, or QuotaReached with a time to come back."""
+        """Raise PolicyRefused if the job is denied, or QuotaReached with a retry delay if only the quota blocks it."""
         if self.is_full:
             fix = "wait until a job has ended, or publish an emergency order"
             raise QuotaReached(f"the job is {self.start.line}", field="quota", fix=fix).after(QUOTA_AGAIN_S)
@@ -64,7 +65,7 @@ class JobRuling(NamedTuple):
 
 
 def judged(book: Rulebook, question: JobQuestion, at_ms: int, policies: Sequence[Policy] | None = None) -> JobRuling:
-    """By the policies that are enforced, or by `policies`."""
+    """Evaluate a job under `policies`, which default to the enforced ones."""
     policies = book.enforced if policies is None else policies
     starts = [_start(book, policy, question, at_ms) for policy in policies] or [JobRuling(NO_POLICY)]
     first = min(starts, key=lambda one: (one.start.allowed, one.is_full))
@@ -74,7 +75,7 @@ def judged(book: Rulebook, question: JobQuestion, at_ms: int, policies: Sequence
 
 
 def shadow_lines(book: Rulebook, question: JobQuestion, at_ms: int) -> tuple[str, ...]:
-    """What each shadow policy would have done, as a log records it."""
+    """Return what each shadow (trial) policy would have decided, in the wording that logs store."""
     return tuple(judged(book, question, at_ms, [policy]).worded(CARRIED) for policy in book.shadows)
 
 

@@ -1,4 +1,4 @@
-"""Looks at a policy before it stands: which rules fail or contradict each other, and what it would have changed."""
+"""Checks a policy before it is published: which rules fail or conflict, and which past decisions it would change."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from quorate.policy.rules import Decision, decide
 from quorate.texts.cel import Fault, tokens_of
 
 SAMPLES_MAX = 2_000
-"""For one rule, or one pair of rules."""
+"""The most samples that are tried for one rule, or for one pair of rules."""
 CLOSED = {
     "start": "no job starts",
     "offer": "no provider gets a job",
@@ -30,8 +30,8 @@ CLOSED = {
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """Both rules say yes to the `example`, so the deny wins. If it `is_total`, no sample was found in which the allow
-    has an effect."""
+    """An allow rule and a deny rule that both match `example`, so the deny wins. `is_total` means that the deny rule
+    matched every sample that the allow rule matched."""
 
     at: AskedAt
     allow: str
@@ -47,8 +47,8 @@ class Conflict(msgspec.Struct, frozen=True):
 
 
 class PolicyReport(msgspec.Struct, frozen=True):
-    """No rule allows anything at the `closed` places. The `idle` rules said yes to no sample. `is_complete` says that
-    all combinations of the values in the rules were tried."""
+    """The result of checking a policy. `closed` lists the decision points without an allow rule, and `idle` the rules
+    that matched no sample. `is_complete` is true if all combinations of the rules' values were tried."""
 
     conflicts: tuple[Conflict, ...]
     closed: tuple[AskedAt, ...]
@@ -57,7 +57,7 @@ class PolicyReport(msgspec.Struct, frozen=True):
 
 
 def reviewed(policy: Policy, file: str = "policy") -> PolicyReport:
-    """Tries each rule with the words and numbers that the rules name. Raises BadText for a rule that fails."""
+    """Evaluate each rule on samples built from the rules' own literals. Raises BadText if an evaluation fails."""
     samples = _Samples(file)
     idle = tuple(rule.name for rule in policy.rules if not sum(said[0] for _, said in samples.tried(rule)))
     conflicts = []
@@ -80,7 +80,7 @@ class _Samples:
         self.is_complete = True
 
     def tried(self, *rules: PolicyRule) -> Iterator[tuple[Fields, list[bool]]]:
-        """Each sample has every field. It is shown by those that the rules read."""
+        """Yield each sample, reduced to the fields that the rules read, with whether each rule matches it."""
         values = _values(rules)
         self.is_complete &= math.prod(map(len, values.values())) <= SAMPLES_MAX
         for chosen in islice(product(*values.values()), SAMPLES_MAX):
@@ -106,7 +106,7 @@ def _with(example: Fields) -> Fields:
 
 
 def _values(rules: tuple[PolicyRule, ...]) -> dict[str, list[Any]]:
-    """For each field that the rules read: the literals that stand in the same comparison, and one other value."""
+    """Return the test values of each field that the rules read: the literals it is compared with, and other values."""
     found: dict[str, list[Any]] = {}
     for rule in rules:
         for paths, literals in _comparisons(tokens_of(rule.condition.text)):
@@ -129,7 +129,7 @@ def _like(usual: Any, literals: list[Any], is_compared: bool) -> list[Any]:
 
 
 def _comparisons(tokens: list[str]) -> Iterator[tuple[list[str], list[Any]]]:
-    """The fields and the literals between two of && and ||."""
+    """Split the tokens at && and ||, and yield the field paths and the literals of each part."""
     paths = list[str]()
     literals = list[Any]()
     padded = [*tokens, "&&", *[""] * 4]
@@ -148,13 +148,13 @@ def _comparisons(tokens: list[str]) -> Iterator[tuple[list[str], list[Any]]]:
 
 
 def under(policy: Policy, stood: Rulebook, question: JobQuestion, at_ms: int) -> JobRuling:
-    """An old question, if `policy` had been enforced in place of those of its name. The other texts stay."""
+    """Replay a past decision with `policy` in place of the policies of the same name in the rulebook of that time."""
     others = [one for one in stood.enforced if one.name != policy.name]
     return judged(stood, question, at_ms, sorted([*others, policy], key=lambda one: one.name))
 
 
 def differs(before: JobRuling, after: JobRuling) -> bool:
-    """Another rule with the same effect is no change."""
+    """Return whether the outcomes differ. The same outcome through a different rule is not a difference."""
     if not (before.start.allowed and after.start.allowed):
         return (before.start.allowed, before.is_full) != (after.start.allowed, after.is_full)
     return [one.allowed for one in before.offers] != [one.allowed for one in after.offers]
@@ -167,7 +167,7 @@ def warnings_of(report: PolicyReport) -> list[str]:
 
 
 def facts_given(words: Sequence[str]) -> dict[str, Fields]:
-    """A complete sample, changed by words such as `job.private=true`. Raises InvalidField."""
+    """Return the sample facts with assignments such as `job.private=true` applied. Raises InvalidField."""
     return _with({path: _typed(path, text) for path, _, text in (word.partition("=") for word in words)})
 
 
@@ -193,7 +193,7 @@ def _typed(path: str, text: str) -> Any:
 
 
 def supposed(policy: Policy, given: dict[str, Fields]) -> JobQuestion:
-    """With one offer, whose claims the policy's issuers vouch for."""
+    """Build a question from the given facts, with one offer whose claims come from the policy's issuers."""
     return JobQuestion(given["job"], given["quota"]["open"], (_vouched(policy, given["offer"]),))
 
 
@@ -204,7 +204,7 @@ def _vouched(policy: Policy, fields: Fields) -> Fields:
 def tried(
     policy: Policy, book: Rulebook, question: JobQuestion, given: dict[str, Fields], at_ms: int
 ) -> dict[AskedAt, tuple[Decision, ...]]:
-    """What this policy alone decides at each place. `book` has the emergency orders."""
+    """Return the decisions of this policy alone at each decision point. `book` supplies the emergency orders."""
     found = judged(book, question, at_ms, [policy])
     others: tuple[AskedAt, ...] = ("provider", "read")
     later = {

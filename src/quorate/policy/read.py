@@ -1,4 +1,4 @@
-"""Reads the text of a policy, and that of an emergency order. Raises BadText, which names the key."""
+"""Parses the TOML text of a policy or an emergency order. Invalid text raises BadText, which names the key at fault."""
 
 from __future__ import annotations
 
@@ -55,7 +55,8 @@ class _OrderKeys(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class PolicyRule(NamedTuple):
-    """`reads` has a pair of variable and field for each field that it names. An empty field is the whole variable."""
+    """A parsed rule. `reads` holds the (variable, field) pairs that it uses; an empty field means the whole
+    variable."""
 
     name: str
     allows: bool
@@ -65,7 +66,8 @@ class PolicyRule(NamedTuple):
 
 
 class RulesAt(NamedTuple):
-    """The rules of one place, those that deny first. They read only these `fields` of its own variable."""
+    """The rules of one decision point, deny rules first. `fields` lists what they read of its variable besides
+    `job`."""
 
     rules: tuple[PolicyRule, ...]
     conditions: ConditionList
@@ -75,8 +77,8 @@ class RulesAt(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class Policy:
-    """Without `authorities`, it is the operator's own, and the operator alone may replace it. `quota` says how many
-    jobs of a region may be under way at once."""
+    """A parsed policy. If `authorities` is None, it belongs to the operator, who alone may replace it. `quota` limits
+    how many jobs of each region may run at once."""
 
     name: str
     version: int
@@ -94,13 +96,13 @@ class Policy:
 
     @cached_property
     def kind_words(self) -> frozenset[str]:
-        """All words in the rules that may read `job.kind`."""
+        """All tokens, without quotes, of the rules that can read `job.kind`."""
         reading = (rule for rule in self.rules if rule.reads & {("job", "kind"), ("job", "")})
         return frozenset(token.strip("'\"") for rule in reading for token in tokens_of(rule.condition.text))
 
 
 class EmergencyOrder(NamedTuple):
-    """Raises quotas of one policy until a date. It names no authorities, because those of the policy must sign it."""
+    """An order that raises a policy's quotas until a given time. It must be signed by that policy's authorities."""
 
     name: str
     version: int
@@ -125,7 +127,7 @@ class EmergencyOrder(NamedTuple):
 
 
 def unbound_names(data: bytes, file: str) -> list[str]:
-    """The authorities that are no DID, and not under [names] either."""
+    """Return the listed authorities that are neither a DID nor defined under [names]."""
     if is_order(data, file):
         return []
     keys = typed(read_toml(data, file), _PolicyKeys, file)
@@ -133,7 +135,7 @@ def unbound_names(data: bytes, file: str) -> list[str]:
 
 
 def lacks_edition(data: bytes, file: str) -> bool:
-    """The text names no edition, and that matters. Rules that only compare words mean the same in each."""
+    """Return whether a policy omits its `conditions` edition but needs one. Rules on strings alone do not need it."""
     table = read_toml(data, file)
     if "order" in table or "conditions" in table:
         return False
@@ -142,7 +144,7 @@ def lacks_edition(data: bytes, file: str) -> bool:
 
 @lru_cache(maxsize=64)
 def policy_warnings(data: bytes) -> tuple[str, ...]:
-    with suppress(BadText):  # only edition 1 takes this text
+    with suppress(BadText):  # the text is valid only in edition 1
         if not lacks_edition(data, "policy"):
             return ()
     return (edition_warning(read_policy(data).id),)
@@ -232,7 +234,7 @@ def _authorities(keys: _PolicyKeys, file: str) -> Authorities | None:
 
 
 def _rule(keys: _RuleKeys, file: str, edition: Edition) -> PolicyRule:
-    """A rule without `at` holds at every place that has the variables which it reads."""
+    """Parse a rule. Without `at`, it applies at every decision point that has all the variables that it reads."""
     if not keys.name.isprintable() or '"' in keys.name:
         raise BadText(
             f"{keys.name!a} is not a valid name for a rule",
@@ -259,7 +261,8 @@ def _rule(keys: _RuleKeys, file: str, edition: Edition) -> PolicyRule:
 
 
 def _reads(text: str, field: str) -> frozenset[tuple[str, str]]:
-    """The compiler finds no unknown field, and a sample does not reach one behind a false `&&`."""
+    """Return the (variable, field) pairs that a condition reads, and raise BadText for an unknown field. The compiler
+    does not detect unknown fields, and evaluating a sample would miss one behind a false `&&`."""
     tokens, found = [*tokens_of(text), "", ""], set()
     for at, word in enumerate(tokens):
         if word not in SAMPLE or (at > 1 and tokens[at - 1] == "." and tokens[at - 2] in (*SAMPLE, "proven")):

@@ -1,6 +1,6 @@
-"""The policies and emergency orders that stand at one place, and which signed text may join them.
+"""The set of policies and emergency orders in force, and the checks that a signed text must pass to be added.
 
-A shadow version stands beside the version that is enforced, so that trying out a policy never lifts the old one.
+A shadow (trial) version is kept beside the enforced version, so that trying out a policy never disables the old one.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ def content_of(text: SignedText) -> Policy | EmergencyOrder:
 
 @dataclass(frozen=True, eq=False)
 class Rulebook:
-    """`texts` has the envelopes by digest, in the order in which they came. An expired order stays, so that nobody can
-    bring back an older version of it."""
+    """An immutable set of policies and orders. `texts` holds their signed envelopes by digest, in order of arrival. An
+    expired order is kept, so that nobody can replay an older version of it."""
 
     policies: tuple[Policy, ...] = ()
     orders: tuple[EmergencyOrder, ...] = ()
@@ -40,7 +40,7 @@ class Rulebook:
 
     @classmethod
     def of(cls, texts: Iterable[SignedText]) -> Rulebook:
-        """From texts that were accepted earlier."""
+        """Build a rulebook from texts that were accepted earlier, without checking them again."""
         book = cls()
         for text in texts:
             book = book.taking(text)
@@ -51,7 +51,6 @@ class Rulebook:
         return cls.of(read_signed(line, None) for line in data.splitlines())
 
     def to_bytes(self) -> bytes:
-        """One envelope a line."""
         return b"".join(text.to_bytes() + b"\n" for text in self.texts.values())
 
     def __bool__(self) -> bool:
@@ -70,11 +69,11 @@ class Rulebook:
         return tuple(sorted({issuer for policy in self.policies for issuer in policy.issuers}))
 
     def in_force(self, at_ms: int) -> list[str]:
-        """The digests of the texts that a decision at that time rests on."""
+        """Return the digests of the policies and unexpired orders that apply at `at_ms`."""
         return [one.digest for one in self.policies] + [one.digest for one in self.orders if at_ms < one.until_ms]
 
     def limit(self, policy: Policy, region: str, at_ms: int) -> tuple[int, str] | None:
-        """How many jobs of the region may be under way, and the order that says so, if one does."""
+        """Return the region's job quota and the id of the order that raised it (or ""), or None without a quota."""
         if (usual := policy.quota.get(region, policy.quota.get(ANY_REGION))) is None:
             return None
         valid = (one for one in self.orders if one.policy == policy.name and at_ms < one.until_ms)
@@ -82,7 +81,7 @@ class Rulebook:
         return max([(usual, ""), *raised], key=lambda pair: pair[0])
 
     def is_emergency(self, region: str, at_ms: int) -> bool:
-        """Whether orders have raised every quota of the region. An order has no say over another policy."""
+        """Return whether the region has quotas, and an order has raised the quota of each enforced policy."""
         orders = [found[1] for policy in self.enforced if (found := self.limit(policy, region, at_ms))]
         return bool(orders) and all(orders)
 
@@ -90,14 +89,14 @@ class Rulebook:
         return content.authorities if isinstance(content, Policy) else self._ruling(content.policy).authorities
 
     def asked_to_sign(self, content: Policy | EmergencyOrder) -> tuple[Authorities, Authorities]:
-        """The authorities of a text, and those of the version that it replaces, as far as they are known here."""
+        """Return the authorities of a text, and those of the version that it replaces. Unknown ones are NOBODY."""
         is_policy = isinstance(content, Policy)
         named = self._named(content.name if isinstance(content, Policy) else content.policy)
         own = self.authorities_for(content) if is_policy or named else None
         return own or NOBODY, (named[0].authorities if named else None) or NOBODY
 
     def checked(self, text: SignedText, now_ms: int, resolve: Resolver = no_resolver) -> tuple[str, ...]:
-        """Those who stand behind a text that may join. Raises BadText, StaleText, TooFewSignatures or BadSignature."""
+        """Validate a new text and return its signers. Raises BadText, StaleText, TooFewSignatures or BadSignature."""
         content = content_of(text)
         if isinstance(content, Policy):
             self._require_new_policy(content, text, resolve)
@@ -107,7 +106,7 @@ class Rulebook:
         return authorities.signers(text, resolve, content.id) if authorities else signers_of(text, resolve)
 
     def taking(self, text: SignedText) -> Rulebook:
-        """The rulebook with a text that `checked` has passed."""
+        """Return a copy of the rulebook that includes `text`, which must have passed `checked`."""
         if text.digest in self.texts:
             return self
         content = content_of(text)
@@ -120,7 +119,7 @@ class Rulebook:
         return replace(book, texts={key: one for key, one in (self.texts | {text.digest: text}).items() if key in kept})
 
     def _with_policy(self, new: Policy) -> Rulebook:
-        """Orders end with the authorities that have signed them."""
+        """Return a copy with `new` added. If that changes the policy's authorities, its orders are dropped."""
         stays = [one for one in self.policies if one.name != new.name or (new.shadow and not one.shadow)]
         book = replace(self, policies=tuple(sorted([*stays, new], key=lambda one: (one.name, one.version))))
         if self._named(new.name) and self._ruling(new.name).authorities != book._ruling(new.name).authorities:
@@ -131,7 +130,7 @@ class Rulebook:
         return [one for one in self.policies if one.name == name]
 
     def _ruling(self, name: str) -> Policy:
-        """The version whose authorities count: the enforced one, if there is one."""
+        """Return the version of a policy whose authorities apply: the enforced version, if there is one."""
         if not (named := self._named(name)):
             raise BadText(
                 f"the emergency order refers to a policy, but no policy {name} is in force here",
