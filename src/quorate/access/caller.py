@@ -130,6 +130,6 @@ def holder_of_ticket(account: NodeId, session: str) -> Caller:
 def scopes_named(names: Iterable[str]) -> tuple[Scope, ...]:
     wanted = set(names)
     if (unknown := wanted - set(GIVEN)) or not wanted:
-        said = f"{min(unknown)[:40]!a} is not a valid scope" if unknown else "no scope was given"
-        raise InvalidField(said, field="scope", limit=", ".join(GIVEN), fix="choose one or more of these scopes")
+        message = f"{min(unknown)[:40]!a} is not a valid scope" if unknown else "no scope was given"
+        raise InvalidField(message, field="scope", limit=", ".join(GIVEN), fix="choose one or more of these scopes")
     return tuple(scope for scope in GIVEN if scope in wanted)

@@ -35,7 +35,7 @@ class InvitationLine(msgspec.Struct, frozen=True, array_like=True):
     @property
     def text(self) -> str:
         data = msgspec.msgpack.encode(self)
-        return PREFIX + base64.urlsafe_b64encode(_check(data) + data).decode().rstrip("=")
+        return PREFIX + base64.urlsafe_b64encode(_checksum(data) + data).decode().rstrip("=")
 
     def __repr__(self) -> str:
         return f"InvitationLine({self.url!r})"
@@ -67,5 +67,5 @@ def _line_at_start(text: str) -> InvitationLine | None:
     return None
 
 
-def _check(data: bytes) -> bytes:
+def _checksum(data: bytes) -> bytes:
     return digest("tenant invitation line", data)[:_CHECK_BYTES]

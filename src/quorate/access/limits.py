@@ -43,16 +43,16 @@ class RateBucket:
 def require_within(quotas: Quotas, used: QuotaUse, more: QuotaUse, now_ms: int) -> None:
     """Raise QuotaReached if adding `more` to `used` would exceed a quota."""
     for field, (unit, fix, option) in _WORDS.items():
-        most = getattr(quotas, field)
+        limit = getattr(quotas, field)
         has = getattr(used, field)
-        wants = getattr(more, field)
-        if wants and most is not None and has + wants > most:
+        extra = getattr(more, field)
+        if extra and limit is not None and has + extra > limit:
             # An open job counts at its maximum price, most of which is usually refunded, so a retry may soon succeed.
             is_daily = field == "upload_day_bytes" or (field == "spend_day_micro" and not used.jobs_open)
             shown = partial(in_credits, unit=False) if field == "spend_day_micro" else "{:,}".format
             raise QuotaReached(
-                f"the tenant's quota would be exceeded: it has used {shown(has)}, and this needs {shown(wants)} more",
+                f"the tenant's quota would be exceeded: it has used {shown(has)}, and this needs {shown(extra)} more",
                 field=field,
-                limit=f"{shown(most)} {unit}",
+                limit=f"{shown(limit)} {unit}",
                 fix=f"{fix}; the node's owner can increase the quota with quorate tenant set {option}",
             ).after((DAY_MS - now_ms % DAY_MS) // 1000 + 1 if is_daily else SOON_S)

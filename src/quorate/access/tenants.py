@@ -74,8 +74,8 @@ def is_paid(role: RoleName) -> bool:
     return Scope.JOBS_SUBMIT in ROLES[role]
 
 
-def with_invitation(tenant: Tenant, welcome: SavedInvitation, now_ms: int) -> Tenant:
-    others = [one for one in tenant.valid(now_ms) if one.check != welcome.check]
+def with_invitation(tenant: Tenant, invitation: SavedInvitation, now_ms: int) -> Tenant:
+    others = [one for one in tenant.valid(now_ms) if one.check != invitation.check]
     if len(others) >= INVITATIONS_MAX:
         raise AboveCap(
             "the tenant has too many unused invitations",
@@ -83,16 +83,16 @@ def with_invitation(tenant: Tenant, welcome: SavedInvitation, now_ms: int) -> Te
             limit=str(INVITATIONS_MAX),
             fix="wait until some invitations expire",
         )
-    return replace(tenant, invitations=(*others, welcome))
+    return replace(tenant, invitations=(*others, invitation))
 
 
 def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[Tenant, SavedInvitation]:
     """Redeem an invitation, and return the updated tenant and invitation. A repeat by the same key changes nothing."""
-    welcome = tenant.welcome(check)
-    if welcome is None or welcome.expires_ms <= now_ms or welcome.used_by not in (b"", account):
+    invitation = tenant.welcome(check)
+    if invitation is None or invitation.expires_ms <= now_ms or invitation.used_by not in (b"", account):
         raise no_invitation()
-    if welcome.used_by:
-        return tenant, welcome
+    if invitation.used_by:
+        return tenant, invitation
     if account not in tenant.people and len(tenant.people) >= PEOPLE_MAX:
         raise AboveCap(
             "the tenant is full, so no more people can join it",
@@ -100,8 +100,8 @@ def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[
             limit=f"{PEOPLE_MAX} keys",
             fix="ask the node's owner for another tenant",
         )
-    welcome = replace(welcome, used_by=account, expires_ms=now_ms + PAYMENT_MS)
-    return with_invitation(with_role(tenant, account, welcome.role), welcome, now_ms), welcome
+    invitation = replace(invitation, used_by=account, expires_ms=now_ms + PAYMENT_MS)
+    return with_invitation(with_role(tenant, account, invitation.role), invitation, now_ms), invitation
 
 
 def with_role(tenant: Tenant, account: NodeId, role: RoleName | None) -> Tenant:

@@ -51,8 +51,8 @@ def bearer_in(authorization: str) -> Bearer | None:
     return Bearer(found[1], found[2]) if found else None
 
 
-def signed_in(identity: Identity, challenge: SignIn, door: str) -> SignInOrder:
-    challenge = replace(challenge, door=door)
+def signed_in(identity: Identity, challenge: SignIn, api_url: str) -> SignInOrder:
+    challenge = replace(challenge, door=api_url)
     signature = identity.sign(type_tag(SignIn), challenge.network, value_digest(challenge))
     return SignInOrder(sign_in=challenge, bundle=identity.bundle, signature=signature)
 
@@ -80,31 +80,31 @@ class Challenges:
     def answered_by(self, order: SignInOrder, addresses: Sequence[str], now_ms: int) -> NodeId:
         """Verify and use up a challenge that was signed for one of `addresses`, and return the signer's account. Raises
         NotSignedIn or WrongKey."""
-        asked, account = order.sign_in, self._account_of(order.bundle)
-        made = self._challenge(asked.nonce[:_SALT_BYTES], asked.expires_ms)
-        if not compare_digest(value_digest(replace(made, door=asked.door)), value_digest(asked)):
+        sign_in, account = order.sign_in, self._account_of(order.bundle)
+        issued = self._challenge(sign_in.nonce[:_SALT_BYTES], sign_in.expires_ms)
+        if not compare_digest(value_digest(replace(issued, door=sign_in.door)), value_digest(sign_in)):
             raise _refused("this node did not issue the sign-in challenge, or has restarted since")
-        if asked.expires_ms <= max(now_ms, self._forgotten_ms) or asked.nonce in self._used:
+        if sign_in.expires_ms <= max(now_ms, self._forgotten_ms) or sign_in.nonce in self._used:
             raise _refused("the sign-in challenge is used or has expired")
-        if _place(asked.door) not in map(_place, addresses):
+        if _normalize_url(sign_in.door) not in map(_normalize_url, addresses):
             fix = "connect to that address, or ask the node's owner to allow this one with --door-origin"
             raise NotSignedIn(
-                f"the sign-in was signed for {asked.door[:80]!a}, which is not an address of this node",
+                f"the sign-in was signed for {sign_in.door[:80]!a}, which is not an address of this node",
                 field="door",
                 limit=addresses[0],
                 fix=fix,
             )
         try:
-            verify(account, order.bundle, type_tag(SignIn), self._network, value_digest(asked), order.signature)
+            verify(account, order.bundle, type_tag(SignIn), self._network, value_digest(sign_in), order.signature)
         except PeerError:
             raise _refused("the signature on the sign-in challenge is invalid") from None
         while self._used and self._used[oldest := next(iter(self._used))] <= now_ms:
             self._forgotten_ms = max(self._forgotten_ms, self._used.pop(oldest))  # in case the clock is set back
-        self._used[asked.nonce] = asked.expires_ms
+        self._used[sign_in.nonce] = sign_in.expires_ms
         return account
 
 
-def _place(url: str) -> object:
+def _normalize_url(url: str) -> object:
     """Return a value that is equal for all spellings of the same address."""
     try:
         parts = urlsplit(url)

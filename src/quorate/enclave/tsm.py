@@ -41,8 +41,10 @@ class TsmReader:
     def attest(self, report_data: bytes) -> Attestation:
         """Return unverified evidence for `report_data`. This may block for seconds. Raises WorldError."""
         if not self.reports.is_dir():
-            said = f"{self.reports} is missing, and reports in Azure's virtual TPM are not read"
-            raise _failed(said, "use an SEV-SNP or TDX guest with Linux 6.7 or later, and load sev-guest or tdx-guest")
+            message = f"{self.reports} is missing, and reports in Azure's virtual TPM are not read"
+            raise _make_error(
+                message, "use an SEV-SNP or TDX guest with Linux 6.7 or later, and load sev-guest or tdx-guest"
+            )
         entry = self.reports / f"quorate-{os.urandom(8).hex()}"
         try:
             entry.mkdir()
@@ -50,36 +52,40 @@ class TsmReader:
                 return decode(encode(self._evidence(entry, report_data)), Attestation)  # checks the size limits
             finally:
                 entry.rmdir()
-        except OSError as fault:
-            raise _failed(f"{self.reports}: {fault.strerror}", "run as root, and see the kernel's log") from None
-        except QuorateError as fault:
-            raise _failed(fault.message, fault.fix or "check the host and the vendor's files") from None
+        except OSError as error:
+            raise _make_error(f"{self.reports}: {error.strerror}", "run as root, and see the kernel's log") from None
+        except QuorateError as error:
+            raise _make_error(error.message, error.fix or "check the host and the vendor's files") from None
 
     def _evidence(self, entry: Path, report_data: bytes) -> Attestation:
         provider = _read(entry / "provider").decode("ascii", "replace").strip()
         if (family := _PROVIDERS.get(provider)) is None:
-            raise _failed(f"attestation reports of {provider[:40]!r} are not supported", "use an SEV-SNP or TDX guest")
+            raise _make_error(
+                f"attestation reports of {provider[:40]!r} are not supported", "use an SEV-SNP or TDX guest"
+            )
         before = _read(entry / "generation").strip()
         (entry / "inblob").write_bytes(report_data)
         report = _read(entry / "outblob")
         table = _read(entry / "auxblob") if family == "amd-snp" else b""
         if not before.isdigit() or _read(entry / "generation").strip() != b"%d" % (int(before) + 1):
-            raise _failed("another process wrote to the request for a report", "stop that process")
+            raise _make_error("another process wrote to the request for a report", "stop that process")
         if not report:
-            raise _failed("the host returned an empty report", "check the host; TDX needs its quote generation service")
+            raise _make_error(
+                "the host returned an empty report", "check the host; TDX needs its quote generation service"
+            )
         collateral = self._vendor_file(COLLATERAL)
         if family == "amd-snp":
             return Attestation(family, report, self._chain(table), unwrapped(collateral)[0])
         if not collateral:
-            raise _failed("a TDX quote needs Intel's collateral", f"save its JSON as {self.vendor / COLLATERAL}")
+            raise _make_error("a TDX quote needs Intel's collateral", f"save its JSON as {self.vendor / COLLATERAL}")
         return Attestation(family, report, (), collateral)
 
     def _chain(self, table: bytes) -> tuple[bytes, ...]:
         files = filter(None, (*_certificates_in(table), self._vendor_file(CERTIFICATES)))
         chain = tuple(dict.fromkeys(one for file in files for one in unwrapped(file)))
         if len(chain) < 3:
-            said = f"the host's auxblob and your file have {len(chain)} of AMD's 3 certificates"
-            raise _failed(said, f"save the chip's chain as {self.vendor / CERTIFICATES}")
+            message = f"the host's auxblob and your file have {len(chain)} of AMD's 3 certificates"
+            raise _make_error(message, f"save the chip's chain as {self.vendor / CERTIFICATES}")
         return chain
 
     def _vendor_file(self, name: str) -> bytes:
@@ -95,7 +101,7 @@ def _certificates_in(table: bytes) -> list[bytes]:
         if not any(guid):
             break
         if start + size > len(table):
-            raise _failed("the host's auxblob is damaged", "load the certificates on the host again")
+            raise _make_error("the host's auxblob is damaged", "load the certificates on the host again")
         if UUID(bytes=guid) in _CHAIN or UUID(bytes_le=guid) in _CHAIN:
             found.append(table[start : start + size])
     return found
@@ -106,5 +112,5 @@ def _read(attribute: Path) -> bytes:
         return file.read(Attestation.size_max)
 
 
-def _failed(said: str, fix: str) -> WorldError:
-    return WorldError(said, field=_FIELD, fix=fix)
+def _make_error(message: str, fix: str) -> WorldError:
+    return WorldError(message, field=_FIELD, fix=fix)

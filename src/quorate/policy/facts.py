@@ -118,8 +118,10 @@ def offer_facts(offer: Offer, operator: str, claims: IssuersClaims) -> Fields:
 
 def proven_by(issuers: Iterable[str], claims: IssuersClaims) -> Fields:
     """Merge the claims of the trusted `issuers`, and omit any claim on which two of them disagree."""
-    said = [claims[issuer] for issuer in issuers if issuer in claims]
-    if len(said) == 1:
-        return {"region": "", **said[0]}
-    pairs = (pair for one in said for pair in one.items())
-    return {"region": ""} | {name: value for name, value in pairs if all(one.get(name, value) == value for one in said)}
+    trusted = [claims[issuer] for issuer in issuers if issuer in claims]
+    if len(trusted) == 1:
+        return {"region": "", **trusted[0]}
+    pairs = (pair for one in trusted for pair in one.items())
+    return {"region": ""} | {
+        name: value for name, value in pairs if all(one.get(name, value) == value for one in trusted)
+    }

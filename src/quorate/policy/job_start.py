@@ -67,7 +67,7 @@ class JobRuling(NamedTuple):
 def judged(book: Rulebook, question: JobQuestion, at_ms: int, policies: Sequence[Policy] | None = None) -> JobRuling:
     """Evaluate a job under `policies`, which default to the enforced ones."""
     policies = book.enforced if policies is None else policies
-    starts = [_start(book, policy, question, at_ms) for policy in policies] or [JobRuling(NO_POLICY)]
+    starts = [_decide_start(book, policy, question, at_ms) for policy in policies] or [JobRuling(NO_POLICY)]
     first = min(starts, key=lambda one: (one.start.allowed, one.is_full))
     if question.job["here"] or question.job["drawn_by_ledger"]:
         return first
@@ -79,7 +79,7 @@ def shadow_lines(book: Rulebook, question: JobQuestion, at_ms: int) -> tuple[str
     return tuple(judged(book, question, at_ms, [policy]).worded(CARRIED) for policy in book.shadows)
 
 
-def _start(book: Rulebook, policy: Policy, question: JobQuestion, at_ms: int) -> JobRuling:
+def _decide_start(book: Rulebook, policy: Policy, question: JobQuestion, at_ms: int) -> JobRuling:
     job = question.job
     limit, order = book.limit(policy, job["region"], at_ms) or (NO_LIMIT, "")
     start = decide([policy], Question("start", job, {"open": question.open, "limit": limit}))

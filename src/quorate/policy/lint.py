@@ -59,12 +59,12 @@ class PolicyReport(msgspec.Struct, frozen=True):
 def reviewed(policy: Policy, file: str = "policy") -> PolicyReport:
     """Evaluate each rule on samples built from the rules' own literals. Raises BadText if an evaluation fails."""
     samples = _Samples(file)
-    idle = tuple(rule.name for rule in policy.rules if not sum(said[0] for _, said in samples.tried(rule)))
+    idle = tuple(rule.name for rule in policy.rules if not sum(matches[0] for _, matches in samples.tried(rule)))
     conflicts = []
     for allow, deny in product(policy.rules, repeat=2):
         place = next((one for one in allow.places if one in deny.places), None)
         if place and allow.allows and not deny.allows:
-            found = [(example, said[1]) for example, said in samples.tried(allow, deny) if said[0]]
+            found = [(example, matches[1]) for example, matches in samples.tried(allow, deny) if matches[0]]
             if (example := next((one for one, is_denied in found if is_denied), None)) is not None:
                 conflicts.append(Conflict(place, allow.name, deny.name, example, all(one for _, one in found)))
     # A rule that allows everything is meant to have exceptions.
@@ -85,19 +85,19 @@ class _Samples:
         self.is_complete &= math.prod(map(len, values.values())) <= SAMPLES_MAX
         for chosen in islice(product(*values.values()), SAMPLES_MAX):
             example = dict(zip(values, chosen, strict=True))
-            facts = _with(example)
+            facts = _build_facts(example)
             yield example, [self._answer(rule, facts) for rule in rules]
 
     def _answer(self, rule: PolicyRule, facts: Fields) -> bool:
-        if isinstance(said := rule.condition.answer(facts), Fault):
+        if isinstance(result := rule.condition.answer(facts), Fault):
             fix = "correct the rule: a rule that fails counts as a refusal"
             raise BadText(
-                f"the rule fails on a sample: {said.reason}", field=f'{self._file}: rule "{rule.name}"', fix=fix
+                f"the rule fails on a sample: {result.reason}", field=f'{self._file}: rule "{rule.name}"', fix=fix
             )
-        return said
+        return result
 
 
-def _with(example: Fields) -> Fields:
+def _build_facts(example: Fields) -> Fields:
     facts = {name: dict(fields) for name, fields in SAMPLE.items()}
     for path, value in example.items():
         variable, name, *claim = path.split(".")
@@ -113,11 +113,13 @@ def _values(rules: tuple[PolicyRule, ...]) -> dict[str, list[Any]]:
             for path in paths:
                 variable, name, *claim = path.split(".")
                 usual = "" if claim else SAMPLE[variable][name]
-                found[path] = list(dict.fromkeys([*found.get(path, ()), *_like(usual, literals, len(paths) > 1)]))
+                found[path] = list(
+                    dict.fromkeys([*found.get(path, ()), *_choose_values(usual, literals, len(paths) > 1)])
+                )
     return found
 
 
-def _like(usual: Any, literals: list[Any], is_compared: bool) -> list[Any]:
+def _choose_values(usual: Any, literals: list[Any], is_compared: bool) -> list[Any]:
     if isinstance(usual, bool):
         return [False, True]
     if isinstance(usual, int):
@@ -147,10 +149,10 @@ def _comparisons(tokens: list[str]) -> Iterator[tuple[list[str], list[Any]]]:
                 literals.append(ast.literal_eval(token))
 
 
-def under(policy: Policy, stood: Rulebook, question: JobQuestion, at_ms: int) -> JobRuling:
+def under(policy: Policy, book: Rulebook, question: JobQuestion, at_ms: int) -> JobRuling:
     """Replay a past decision with `policy` in place of the policies of the same name in the rulebook of that time."""
-    others = [one for one in stood.enforced if one.name != policy.name]
-    return judged(stood, question, at_ms, sorted([*others, policy], key=lambda one: one.name))
+    others = [one for one in book.enforced if one.name != policy.name]
+    return judged(book, question, at_ms, sorted([*others, policy], key=lambda one: one.name))
 
 
 def differs(before: JobRuling, after: JobRuling) -> bool:
@@ -168,10 +170,10 @@ def warnings_of(report: PolicyReport) -> list[str]:
 
 def facts_given(words: Sequence[str]) -> dict[str, Fields]:
     """Return the sample facts with assignments such as `job.private=true` applied. Raises InvalidField."""
-    return _with({path: _typed(path, text) for path, _, text in (word.partition("=") for word in words)})
+    return _build_facts({path: _parse_value(path, text) for path, _, text in (word.partition("=") for word in words)})
 
 
-def _typed(path: str, text: str) -> Any:
+def _parse_value(path: str, text: str) -> Any:
     variable, name, *claim = [*path.split("."), ""][: max(2, path.count(".") + 1)]
     if name not in SAMPLE.get(variable, {}) or len(claim) != (name == "proven") or path == "quota.limit":
         known = [f"{variable}.{one}" for one in SAMPLE.get(variable, ()) if one != "limit"]
@@ -194,10 +196,10 @@ def _typed(path: str, text: str) -> Any:
 
 def supposed(policy: Policy, given: dict[str, Fields]) -> JobQuestion:
     """Build a question from the given facts, with one offer whose claims come from the policy's issuers."""
-    return JobQuestion(given["job"], given["quota"]["open"], (_vouched(policy, given["offer"]),))
+    return JobQuestion(given["job"], given["quota"]["open"], (_with_claims(policy, given["offer"]),))
 
 
-def _vouched(policy: Policy, fields: Fields) -> Fields:
+def _with_claims(policy: Policy, fields: Fields) -> Fields:
     return fields | {"claims": dict.fromkeys(policy.issuers, fields.get("proven", {}))}
 
 
@@ -208,6 +210,7 @@ def tried(
     found = judged(book, question, at_ms, [policy])
     others: tuple[AskedAt, ...] = ("provider", "read")
     later = {
-        at: (decide([policy], Question(at, question.job, _vouched(policy, given[BESIDE_JOB[at]]))),) for at in others
+        at: (decide([policy], Question(at, question.job, _with_claims(policy, given[BESIDE_JOB[at]]))),)
+        for at in others
     }
     return {"start": (found.start,), "offer": found.offers, **later}

@@ -122,8 +122,8 @@ class EmergencyOrder(NamedTuple):
 
     def require_running(self, now_ms: int) -> None:
         if self.until_ms <= now_ms:
-            said = f"the order ended at {time_text(self.until_ms)}"
-            raise StaleText(said, field="until", fix="write a later date, and sign again")
+            message = f"the order ended at {time_text(self.until_ms)}"
+            raise StaleText(message, field="until", fix="write a later date, and sign again")
 
 
 def unbound_names(data: bytes, file: str) -> list[str]:
@@ -155,7 +155,7 @@ def divides(data: bytes, file: str) -> bool:
 
 
 def _terms(table: object, file: str) -> list[Term]:
-    trees = [_rule(one, file, NEWEST_EDITION).condition.tree for one in typed(table, _PolicyKeys, file).rule]
+    trees = [_parse_rule(one, file, NEWEST_EDITION).condition.tree for one in typed(table, _PolicyKeys, file).rule]
     return [term for tree in trees if tree for term in tree.walk()]
 
 
@@ -183,16 +183,21 @@ def read_policy(data: bytes, file: str = "policy") -> Policy:
         BadText: The policy is invalid.
     """
     keys = typed(read_toml(data, file), _PolicyKeys, file)
-    rules = tuple(_rule(one, file, keys.conditions) for one in keys.rule)
+    rules = tuple(_parse_rule(one, file, keys.conditions) for one in keys.rule)
     names = [rule.name for rule in rules]
     if twice := next((name for name in names if names.count(name) > 1), None):
         raise BadText(f'two rules are called "{twice}"', field=f"{file}: rule", fix="give each its own name")
-    needy = [(rule.name, whose) for rule in rules for whose in ("offer", "reader") if (whose, "proven") in rule.reads]
+    needy = [
+        (rule.name, variable)
+        for rule in rules
+        for variable in ("offer", "reader")
+        if (variable, "proven") in rule.reads
+    ]
     if needy and not keys.issuers:
-        name, whose = needy[0]
+        name, variable = needy[0]
         fix = 'list the issuers whose credentials you trust: issuers = ["did:web:..."]'
         raise BadText(
-            f'the policy lists no issuers, and rule "{name}" reads {whose}.proven', field=f"{file}: issuers", fix=fix
+            f'the policy lists no issuers, and rule "{name}" reads {variable}.proven', field=f"{file}: issuers", fix=fix
         )
     return Policy(
         name=keys.policy,
@@ -233,7 +238,7 @@ def _authorities(keys: _PolicyKeys, file: str) -> Authorities | None:
     return authorities_of(dids, keys.needed, file)
 
 
-def _rule(keys: _RuleKeys, file: str, edition: Edition) -> PolicyRule:
+def _parse_rule(keys: _RuleKeys, file: str, edition: Edition) -> PolicyRule:
     """Parse a rule. Without `at`, it applies at every decision point that has all the variables that it reads."""
     if not keys.name.isprintable() or '"' in keys.name:
         raise BadText(
@@ -246,7 +251,7 @@ def _rule(keys: _RuleKeys, file: str, edition: Edition) -> PolicyRule:
         raise BadText(
             "the policy rule needs either allow or deny, and not both", field=field, fix="write a rule for each"
         )
-    condition, reads = Condition(text, tuple(SAMPLE), field, edition), _reads(text, field)
+    condition, reads = Condition(text, tuple(SAMPLE), field, edition), _find_reads(text, field)
     others = {variable for variable, _ in reads} - {"job"}
     fitting = [place for place, own in BESIDE_JOB.items() if others <= {own}]
     places = [keys.at] if isinstance(keys.at, str) else keys.at or fitting
@@ -260,7 +265,7 @@ def _rule(keys: _RuleKeys, file: str, edition: Edition) -> PolicyRule:
     return PolicyRule(keys.name, keys.allow is not None, condition, tuple(dict.fromkeys(places)), reads)
 
 
-def _reads(text: str, field: str) -> frozenset[tuple[str, str]]:
+def _find_reads(text: str, field: str) -> frozenset[tuple[str, str]]:
     """Return the (variable, field) pairs that a condition reads, and raise BadText for an unknown field. The compiler
     does not detect unknown fields, and evaluating a sample would miss one behind a false `&&`."""
     tokens, found = [*tokens_of(text), "", ""], set()

@@ -86,12 +86,12 @@ class Rulebook:
         return bool(orders) and all(orders)
 
     def authorities_for(self, content: Policy | EmergencyOrder) -> Authorities | None:
-        return content.authorities if isinstance(content, Policy) else self._ruling(content.policy).authorities
+        return content.authorities if isinstance(content, Policy) else self._get_policy(content.policy).authorities
 
     def asked_to_sign(self, content: Policy | EmergencyOrder) -> tuple[Authorities, Authorities]:
         """Return the authorities of a text, and those of the version that it replaces. Unknown ones are NOBODY."""
         is_policy = isinstance(content, Policy)
-        named = self._named(content.name if isinstance(content, Policy) else content.policy)
+        named = self._versions_of(content.name if isinstance(content, Policy) else content.policy)
         own = self.authorities_for(content) if is_policy or named else None
         return own or NOBODY, (named[0].authorities if named else None) or NOBODY
 
@@ -122,16 +122,19 @@ class Rulebook:
         """Return a copy with `new` added. If that changes the policy's authorities, its orders are dropped."""
         stays = [one for one in self.policies if one.name != new.name or (new.shadow and not one.shadow)]
         book = replace(self, policies=tuple(sorted([*stays, new], key=lambda one: (one.name, one.version))))
-        if self._named(new.name) and self._ruling(new.name).authorities != book._ruling(new.name).authorities:
+        if (
+            self._versions_of(new.name)
+            and self._get_policy(new.name).authorities != book._get_policy(new.name).authorities
+        ):
             return replace(book, orders=tuple(one for one in self.orders if one.policy != new.name))
         return book
 
-    def _named(self, name: str) -> list[Policy]:
+    def _versions_of(self, name: str) -> list[Policy]:
         return [one for one in self.policies if one.name == name]
 
-    def _ruling(self, name: str) -> Policy:
+    def _get_policy(self, name: str) -> Policy:
         """Return the version of a policy whose authorities apply: the enforced version, if there is one."""
-        if not (named := self._named(name)):
+        if not (named := self._versions_of(name)):
             raise BadText(
                 f"the emergency order refers to a policy, but no policy {name} is in force here",
                 field="order: policy",
@@ -142,7 +145,7 @@ class Rulebook:
     def _require_new_policy(self, new: Policy, text: SignedText, resolve: Resolver) -> None:
         if new.digest in self.texts:
             return
-        if not (named := self._named(new.name)):
+        if not (named := self._versions_of(new.name)):
             if len({one.name for one in self.policies}) >= POLICIES_MAX:
                 raise TooLarge(
                     "there are too many policies to add another one",
@@ -156,7 +159,7 @@ class Rulebook:
             require_successor(text, new.name, new.version, (named[0].version, authorities), resolve)
 
     def _require_new_order(self, new: EmergencyOrder, now_ms: int) -> None:
-        policy = self._ruling(new.policy)
+        policy = self._get_policy(new.policy)
         new.require_running(now_ms)
         if policy.authorities is None:
             fix = "raise the quota in a new version of the policy"
@@ -184,9 +187,9 @@ class Rulebook:
 
 def _require_newer(new: Policy | EmergencyOrder, old: Policy | EmergencyOrder) -> None:
     if new.version <= old.version:
-        said = f"version {new.version} is not above {old.id}, the current version"
+        message = f"version {new.version} is not above {old.id}, the current version"
         fix = f"write version = {old.version + 1}, and sign again"
-        raise StaleText(said, field="version", fix=fix)
+        raise StaleText(message, field="version", fix=fix)
 
 
 def view_of(book: Rulebook, digest: str) -> PolicyView:
