@@ -1,3 +1,2 @@
-"""The logic of hosted services, without I/O: their keys, state, costs and history, and how members agree on that
-history.
-"""
+"""The logic of hosted services, without I/O: their keys, state, costs and history, and the consensus on that
+history."""

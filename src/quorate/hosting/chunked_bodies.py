@@ -1,4 +1,4 @@
-"""Large bodies of requests and replies, as files of Merkle chunks."""
+"""Stores and reads large HTTP request and response bodies as Merkle trees of chunks (see `merkle_dag.py`)."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ def build_body_branch(body: ChunkedBody) -> Branch:
 
 
 def read_body_parts(value: WebRequest | WebReply, pieces: Pieces) -> Iterator[bytes]:
-    """Yield the body in parts, whether it is carried or lies in `pieces`. Raise UnknownBlob or MalformedBytes."""
+    """Yield the body in parts, from the message or the chunk store `pieces`. Raise UnknownBlob or MalformedBytes."""
     return read_file(pieces, build_body_branch(value.chunked)) if value.chunked else iter((value.body,))
 
 
 def read_body(value: WebRequest | WebReply, pieces: Pieces) -> bytes:
-    """Return the whole body, whether it is carried or lies in `pieces`. Raise UnknownBlob or MalformedBytes."""
+    """Return the whole body, from the message or the chunk store `pieces`. Raise UnknownBlob or MalformedBytes."""
     return b"".join(read_body_parts(value, pieces))
 
 
 def compute_body_limit(upload_bytes: int) -> int:
-    """Return the size of the largest request body that a release with this `upload_bytes` takes."""
+    """Return the maximum request body size in bytes for a service whose upload limit is set to `upload_bytes`."""
     return max(REQUEST_BYTES_MAX, upload_bytes)
 
 
 def refuse_large_body(limit_bytes: int) -> WebReply:
-    """Return the reply to a request whose body is larger than the service's limit."""
+    """Return the HTTP 413 response to a request whose body is larger than the service's limit."""
     return sentence(
         413,
         f"the request body is larger than the {limit_bytes / MIB:g} MiB that this service accepts: send a smaller "

@@ -34,9 +34,7 @@ from quorate.model.units import Digest, Fuel, Millis
 
 
 def build_first_head(service: Digest) -> ServiceHead:
-    """Return the summary of history and state (the head) of a new, empty web service with the id `service`, before its
-    first code is deployed.
-    """
+    """Return the head of a new, empty service with the id `service`, before its first code is deployed."""
     never = Millis(0)
     return ServiceHead(
         service=service,
@@ -58,15 +56,13 @@ def build_first_head(service: Digest) -> ServiceHead:
     )
 
 
-@lru_cache(maxsize=64)  # a member needs it at every step of a block
+@lru_cache(maxsize=64)  # a member calls this repeatedly for each block
 def compute_milestone(head: ServiceHead) -> Milestone:
-    """Return the message count and the digest that identify a point in a web service's history, given its summary
-    `head`.
-    """
+    """Return the message count and the digest that identify `head` as a point in the service's history."""
     return Milestone(head.count, value_digest(head))
 
 
-@lru_cache(maxsize=2)  # a member needs it to admit a block, and again when it has run
+@lru_cache(maxsize=2)  # a member calls this when it accepts a block, and again after executing it
 def slot_digest(slot: MessageSlot) -> Digest:
     """Return the digest of a block of requests."""
     return value_digest(slot)
@@ -137,8 +133,8 @@ def is_leaf(leaf: Value, proof: LeafProof) -> bool:
 
 def has_signature_quorum(record: ServiceRecord, statement: Value, signatures: Sequence[SeatSignature]) -> bool:
     """Return whether enough distinct voting members of the service have validly signed `statement`."""
-    # A set, so that a repeated signature counts once. `seat_of` knows only voting members, so a read replica does not
-    # count.
+    # Use a set, so that a repeated signature counts once. `seat_of` finds only voting members, so the signature of a
+    # read replica does not count.
     signers = {one.member for one in signatures if has_signed(record.seat_of(one.member), statement, one.signature)}
     return len(signers) >= max(1, record.needed)
 
@@ -183,9 +179,8 @@ def _is_outcome_consistent(key: ServiceKey, outcome: MessageOutcome) -> bool:
 
 
 def build_read_statement(ask: AskRead, moment: ReadMoment, reply: WebReply) -> ReadStatement:
-    """Return the statement that a web service's host signs for a read-only request. It binds `reply` to the request and
-    nonce in `ask`, and to the version of the state that was read (`moment`).
-    """
+    """Return the statement that a service's host signs for a read-only request. It binds `reply` to the request and its
+    nonce, and to the version of the state that was read (`moment`)."""
     return ReadStatement(
         service=ask.service,
         nonce=ask.nonce,

@@ -22,10 +22,8 @@ SIGNATURE_BYTES = 64
 
 
 class ServiceKey:
-    """Encrypts what members store, and what they and the owner send each other.
-
-    It also seeds the app's random numbers.
-    """
+    """The secret key of a service. It encrypts the data that the members store and the messages among them and the
+    owner, and it seeds the app's random numbers."""
 
     __slots__ = ("_cipher", "_secret", "check")
 
@@ -57,9 +55,7 @@ class ServiceKey:
             raise BadSeal("the data cannot be decrypted with the key of this service", field="sealed") from None
 
     def wrap_for_member(self, service: Digest, seat: ServiceSeat) -> GiveServiceKey:
-        """Return the message that carries the secret key of the web service `service`, encrypted for the host in
-        `seat`.
-        """
+        """Return the message that carries this key of `service`, encrypted for the member that `seat` describes."""
         return GiveServiceKey(service, wrap(seat.seal_key, self._secret, _derive_wrap_context(service)))
 
     @classmethod
@@ -84,9 +80,8 @@ def _derive_wrap_context(service: Digest) -> bytes:
 
 
 class SlotKey:
-    """The Ed25519 key with which a provider signs as a replica. It is derived from its seal key, and is not part of its
-    identity (R9).
-    """
+    """The Ed25519 key with which a provider signs as a replica of a service. It is derived from the provider's
+    encryption key (`SealKey`), and is separate from its identity (rule R9 of docs/spec/protocol.md)."""
 
     __slots__ = ("_secret", "public")
 
@@ -106,9 +101,8 @@ class SlotKey:
 
 
 def has_signed(seat: ServiceSeat | None, statement: Value, signature: bytes) -> bool:
-    """Return whether `signature` is a valid signature of `statement` by the web service's host in `seat`. If `seat` is
-    None, it is not.
-    """
+    """Return whether the member that `seat` describes has validly signed `statement`. Return False if `seat` is
+    None."""
     if seat is None:
         return False
     try:

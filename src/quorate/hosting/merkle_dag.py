@@ -1,5 +1,5 @@
-"""Directories as Merkle trees of chunks (`piece` in the code). A chunk is named by its digest, so two versions of a
-directory share what is equal.
+"""Stores directories as Merkle trees of chunks (`piece` in the code). A chunk is addressed by its digest, so two
+versions of a directory share their unchanged chunks.
 
 The first byte of a chunk gives its kind: file data, a list of up to 128 chunks of a file, a directory, or a release.
 The size of a file determines the shape of its tree. So equal directories have equal digests, however they were written.
@@ -19,9 +19,10 @@ from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, KIB, Digest
 DATA_BYTES = 64 * KIB
 LIST_PIECES = 128
 ITEM_BYTES = 256
-"""What a file or a directory counts towards the size of a state, in addition to its content."""
+"""The overhead that each file or directory adds to the size of a service's state, in addition to its content."""
 RELEASE_BRANCHES_MAX = 100_000
-"""A few small chunks can refer to millions of branches. The largest release that a client packs has about 25,000."""
+"""The limit on the references in a release. Without it, a few small malicious chunks could expand to millions. The
+largest release that a client packs has about 25,000."""
 DATA = b"D"
 LIST = b"L"
 FOLDER = b"F"
@@ -50,19 +51,16 @@ class HeldPieces(dict[Digest, bytes]):
         super().__init__({EMPTY_FOLDER: EMPTY_FOLDER_PIECE})
 
     def has(self, digest: Digest) -> bool:
-        """Return whether the chunk with this digest is stored."""
         return digest in self
 
     def put(self, piece: bytes) -> Digest:
-        """Store a chunk of a web service's files, and return its digest."""
         self[digest := blob_digest(piece)] = piece
         return digest
 
 
 class Branch(NamedTuple):
-    """A reference from a parent to a chunk. `size_bytes` is how much of a file is below it, or what a directory counts
-    in its parent. A root directory has 0.
-    """
+    """A reference from a parent to a chunk. For a file or part of one, `size_bytes` is its length. For a directory it
+    is the total size including overheads, or 0 for the root directory."""
 
     piece: Digest
     kind: bytes
@@ -131,7 +129,7 @@ def list_children(pieces: Pieces, branch: Branch) -> list[Branch]:
         return [Branch(read_release(pieces, branch.piece).files, FOLDER)]
     if branch.kind == FOLDER:
         items = read_listing(pieces, branch.piece)
-        if branch.size_bytes not in (0, ITEM_BYTES + _sum_sizes(items)):  # members are paid by these sizes
+        if branch.size_bytes not in (0, ITEM_BYTES + _sum_sizes(items)):  # members bill for storage by these sizes
             raise MalformedBytes(
                 "the service's stored files are damaged: the entries of a directory do not add up to its recorded size",
                 field="piece",
@@ -173,10 +171,10 @@ def _sum_sizes(items: Iterable[FolderItem]) -> int:
 def walk_chunks(
     pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool], most: int = AMOUNT_MAX
 ) -> Iterator[Digest]:
-    """Yield the digests of the chunks at or below `roots` in the Merkle tree of a web service's files, once for each
-    distinct reference. `pieces` is the chunk store.
+    """Yield the digests of the chunks at or below `roots`, once for each distinct reference. `pieces` is the chunk
+    store.
 
-    Descend into a chunk only if `enters` returns true for it. Raise MalformedBytes after `most` branches.
+    Descend into a chunk only if `enters` returns true for it. Raise MalformedBytes after `limit` references.
     """
     pending = list(roots)
     seen = set[Branch]()
@@ -195,7 +193,7 @@ def find_missing_chunks(pieces: Pieces, roots: Iterable[Branch], most: int = AMO
     """Yield the digests at or below `roots` that are missing from the store. Once they are stored, more may be found
     below them.
 
-    Raise MalformedBytes after `most` branches.
+    Raise MalformedBytes after `limit` references.
     """
     return (digest for digest in walk_chunks(pieces, roots, pieces.has, most) if not pieces.has(digest))
 

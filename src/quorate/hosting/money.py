@@ -1,7 +1,7 @@
 """The costs and spending limits of a service (docs/adr/services.md). The ledger and the members use this same code.
 
-A voting member is paid for each minute with a message, for fuel, and for storage. A read replica is paid for every
-minute, and for storage. Reads are not paid, because only one member sees each.
+A voting member is paid for each minute in which it handles a message, for fuel, and for storage. A read replica is paid
+for every minute, and for storage. Reads are unpaid, because only one member sees a read and no other can confirm it.
 """
 
 from __future__ import annotations
@@ -148,9 +148,8 @@ def _is_idle(record: ServiceRecord) -> bool:
 
 
 def owes_rent(record: ServiceRecord) -> bool:
-    """Return whether a web service is running and funded, yet counts down to its deletion because its daily limit has
-    left its storage charges (rent) unpaid.
-    """
+    """Return whether a running, funded service is due for deletion because its daily limit left storage charges
+    unpaid."""
     return bool(record.meter.idle_ms) and not _is_idle(record)
 
 
@@ -177,8 +176,8 @@ def update_idle_time(record: ServiceRecord, now_ms: Millis, rules: Rules) -> Ser
 def _is_behind_on_rent(record: ServiceRecord) -> bool:
     """Return whether the service owes more than its daily limit, and that limit cannot be relied on to repay the debt.
 
-    With a limit that does not cover its storage, an owner would have credit for ever. Once the retention period runs, a
-    higher limit alone does not end it, because the owner could lower the limit again.
+    Otherwise an owner could set a limit below the cost of storage and stay in debt for ever. Once the countdown to
+    deletion has started, raising the limit does not cancel it, because the owner could lower the limit again.
     """
     meter = record.meter
     limit = record.terms.spend_day_micro

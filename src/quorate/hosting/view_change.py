@@ -1,9 +1,9 @@
-"""Computes where the next term of a service starts, from the view-change votes (`Vow`) of the current term. The ledger
-and the members call the same function (docs/adr/services.md).
+"""Computes where a service continues under a new leader (its next *term*), from the view-change votes (`Vow`) of the
+current term. The ledger and the members call the same function (docs/adr/services.md).
 
-A block is agreed when three of four members have signed it. So one of any three votes comes from an honest member that
-has signed it, and shows it as agreed or as open. The next term starts at the highest agreed block and must continue
-with the open one. No response that was sent is lost.
+A block of requests is agreed when three of four members have signed it. So any three votes include one from an honest
+signer, which reports the block as agreed or as still open. The next term starts at the highest agreed block and must
+continue with the open one. This guarantees that no request whose response was sent is lost.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from quorate.model.units import Digest, NodeId
 class Takeover(NamedTuple):
     """The start of the next term.
 
-    It starts at `start`, with the block `first` if that is set. `caught` is true if the old leader signed two blocks
-    for one position. `leaving` is the member to replace if there is a substitute. `heirs` have voted and may lead, the
-    next in turn first.
+    The history continues from `start`, with the block `first` if that is set. `caught` is true if the old leader signed
+    two blocks for one position. `leaving` is the member to replace if there is a substitute. `heirs` are the candidates
+    for the new leader: the members that voted, in order of preference.
     """
 
     start: Milestone
@@ -54,8 +54,7 @@ def is_valid_vow(record: ServiceRecord, signed: SignedVow) -> bool:
 
 
 def compute_takeover(record: ServiceRecord, vows: Iterable[SignedVow]) -> Takeover | None:
-    """Return where a web service's history continues under a new leader, and who may lead, from the hosts' votes to
-    replace the leader (`vows`). Return None while there are too few.
+    """Return where a service's history continues under a new leader, and who may lead, or None if `votes` are too few.
 
     Pass only votes that `is_valid_vow` accepts. If a member has two votes, the later one counts.
     """
@@ -70,7 +69,7 @@ def compute_takeover(record: ServiceRecord, vows: Iterable[SignedVow]) -> Takeov
     }
     is_alone = len(record.seats) == 1
     caught = not is_alone and _has_conflicting_proposals(by_member.values())
-    # A lying leader could name a slot that nobody else has, and no term could ever go on with it.
+    # A dishonest leader could report an open block that nobody else has, with which no new term could ever continue.
     is_unshared = not is_alone and kept is None and list(held) == [record.leader]
     # Ignore the leader's vote and its block: the other members must then form the quorum without it.
     if caught or is_unshared:
@@ -89,16 +88,13 @@ def compute_takeover(record: ServiceRecord, vows: Iterable[SignedVow]) -> Takeov
 
 
 def _find_last_agreed(record: ServiceRecord, vow: Vow) -> Milestone:
-    """Return the latest point in a web service's history that a host's vote for a new leader (`vow`) proves to be
-    agreed, or else the start of the current leader's term.
-    """
+    """Return the latest point in the history that `vote` proves to be agreed, or else the start of the current term."""
     return vow.agreed.result.after if vow.agreed else record.start
 
 
 def _rank_milestone(milestone: Milestone) -> tuple[int, bytes]:
-    """Return the sort key of a point in a web service's history: its message count, then its digest, so that everybody
-    breaks ties alike.
-    """
+    """Return the sort key of a point in the history: its message count, then its digest as a deterministic
+    tie-breaker."""
     return milestone.count, milestone.head
 
 
@@ -111,20 +107,19 @@ def _has_conflicting_proposals(vows: Iterable[Vow]) -> bool:
 
 
 def _find_most_held_block(held: Mapping[NodeId, Digest]) -> Digest | None:
-    """Return the digest of the proposed but not yet agreed block of requests that most hosts of a web service have, or
-    None. `held` has each host's block.
+    """Return the digest of the open block that the most members have, or None. `held` has each member's open block.
 
-    If the leader signed two blocks and one of them was agreed, two of the other three members hold that one.
+    If the leader signed two blocks and one of them was agreed, two of the other three members hold the agreed one.
     """
     holders = Counter(held.values())
     return max(holders, key=lambda slot: (holders[slot], slot), default=None)
 
 
 def _choose_leaving_member(record: ServiceRecord, by_member: Mapping[NodeId, Vow]) -> NodeId | None:
-    """Return the host to replace when a web service changes its leader: one that more hosts want removed than could be
-    dishonest, or else one that wants to leave, or None. `by_member` has each host's vote.
+    """Return the member to replace in this view change, or None. `by_member` has each member's vote.
 
-    Requiring three votes would let a member stay by placing its own vote among the three.
+    That is a member whose removal is requested by more members than could be dishonest, or else one that asks to leave.
+    Requiring a full quorum of three would let a member stay by getting its own vote counted among the three.
     """
     removal_votes = Counter(vow.without for vow in by_member.values())
     seated = [seat.member for seat in record.seats]

@@ -1,1 +1,2 @@
-"""The market, without IO: offers, prices, auctions and channels. `matching` makes the agreement for a job."""
+"""The market's logic, without I/O: offers, prices, auctions and channels. `matching` creates the agreement for a
+job."""

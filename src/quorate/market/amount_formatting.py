@@ -1,4 +1,4 @@
-"""Amounts as people read them: in credits. Values, JSON and options count in micro-credits."""
+"""Formats amounts of money in credits for display. Protocol values, JSON and options use micro-credits."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ ROUGH_MICRO = 1_000
 
 
 def in_credits(micro: int, *, unit: bool = True, rough: bool = False) -> str:
-    """3120 is `0.00312 credits`, or roughly `0.003 credits`. An amount below a thousandth is never rounded."""
+    """Format micro-credits as credits: 3120 becomes "0.00312 credits". `rough` rounds amounts of at least a thousandth
+    of a credit to thousandths, and `unit=False` omits the word "credits"."""
     size = abs(micro)
     if rough and size >= ROUGH_MICRO:
         size = (size + ROUGH_MICRO // 2) // ROUGH_MICRO * ROUGH_MICRO

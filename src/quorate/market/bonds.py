@@ -1,5 +1,7 @@
-"""The bond of a job, and what a named one costs. The part above the bond of the network is the *surety*
-(docs/adr/evidence.md)."""
+"""Computes the fee for a job that demands a higher bond than the network's default (docs/adr/evidence.md).
+
+The part of the bond above that default is the *surety*.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +14,9 @@ from quorate.verify.methods import method_of
 
 DAILY_FEE_SHARE = 1_000
 BOND_PER_PAY = 40
-"""A member that its requester has refuted loses so many times its pay. A lie gains at most the pay, and a spot check
-finds one in 20. So lying loses money even if only every second lie that is found leads to a refutation."""
+"""A member whose result is refuted loses this multiple of its pay. Cheating gains at most the pay, and a spot check
+detects one false result in 20. So cheating does not pay even if only half of the detected cases lead to a
+refutation."""
 
 
 def surety_micro(core: JobCore, genesis: Genesis) -> int:
@@ -25,13 +28,13 @@ def paid_days(core: JobCore) -> int:
 
 
 def count_paid_days(clocks: Timeouts, proof: Proof) -> int:
-    """Return for how many days a surety is paid: the day of disputes, and the whole days that the timeouts allow."""
+    """Return for how many days a surety is paid: one day for disputes, plus the whole days that the timeouts allow."""
     runs = method_of(proof).runs_in_a_row(ROUNDS_MAX)
     return 1 + (clocks.match_ms + runs * (clocks.until_commit_ms + clocks.verify_ms)) // DAY_MS
 
 
 def fee_micro(core: JobCore, genesis: Genesis) -> int:
-    """What each drawn member gets for its surety, however the job ends."""
+    """Return the fee in micro-credits that each drawn member gets for its surety, however the job ends."""
     surety = surety_micro(core, genesis)
     return surety and -(-surety * paid_days(core) // DAILY_FEE_SHARE)
 

@@ -1,7 +1,6 @@
-"""The timeouts of a job: one for each phase (match, transfer, run, verify), and shorter ones for the responses of
-peers.
+"""A job's timeouts: one for each phase (match, transfer, run, verify), and shorter ones for the responses of peers.
 
-Each job sets its own phase timeouts. Those for peers are the same for all jobs.
+Each job sets its own phase timeouts. The timeouts for peers are the same for all jobs.
 """
 
 from __future__ import annotations
@@ -18,25 +17,25 @@ from quorate.verify.methods import method_of
 PROBE_MS = 2_000
 """How often an unanswered message is sent again."""
 PROBES_WITHOUT_WORDS = 4
-"""After a member has acknowledged, this many of every five probes send nothing and only check its timeouts. A member
-that comes back online gets the message again at once."""
+"""While a member that has acknowledged the job is working, the node skips this many resends between two real ones, and
+only checks the timeouts. A member that comes back online gets the message again at once."""
 SILENCE_MS = 5_000
 """A peer that sends nothing for this long is dropped from its rounds. It should send a heartbeat every second."""
 QUIET_MS = 3_000
 """After three missed heartbeats a member is shown as silent, and a round with enough commitments does not wait for
 it."""
 RETURN_MS = 20_000
-"""A provider that crashed has restarted by then, even on a busy machine. A job waits this long for a member that nobody
-can replace."""
+"""The time in which a crashed provider restarts, even on a busy machine. A job waits this long for a member that has no
+substitute."""
 RUN_GRACE_MS = 3_000
-"""Extra time after the run limit for sealing and saving. A member that started counts as silent after it."""
+"""Extra time after the run limit to encrypt and save the result. A member that has not committed by then is dropped."""
 PATIENCE_MS = 3_000
-"""How long a round waits at least for its last members, once enough of the others have committed."""
+"""The minimum time that a round waits for its last members, once enough of the others have committed."""
 OPEN_GRACE_MS = 1_000
 """How long the node waits for the remaining reveals after the outcome is decided, so that their members are paid."""
 JOINT_PATIENCE_MS = 10_000
-"""In a job on secret shares, the last member gets this long for its result. One of the others may have given a
-wrong share, which only the client can see."""
+"""How long a job on secret shares waits for the last member's result. The client needs it if one of the others has
+delivered a false share, which only the client can detect."""
 OPEN_MS = 10_000
 """How long a committed member may take to reveal its claim, from the moment at which the RoundClose is sent."""
 STOP_MS = 10_000
@@ -44,15 +43,15 @@ STOP_MS = 10_000
 STOP_PROBE_MS = 400
 """How often an order to stop is sent again."""
 STOP_SILENCE_MS = 1_500
-"""A member that sends nothing for this long after an order to stop is not waited for. If it still runs the job, its
-next heartbeat gets the order again."""
+"""The node stops waiting for a member that is silent this long after an order to stop. If that member still runs the
+job, the node responds to its next heartbeat with the order again."""
 METER_TOLERANCE_MS = 1_000
-"""How much longer than this node a member may have measured a call."""
+"""By how much the running time that a member bills may exceed the time that this node has measured."""
 
 LEDGER_FIX = "start or reconnect the sequencer, or the validators that quorate ledger status shows as missing"
-"""A longer timeout does not help a job whose ledger has stopped."""
+"""The advice for a job whose ledger has stopped, where a longer timeout would not help."""
 NAMED_MAX = 4
-"""How many providers a timeout names."""
+"""The maximum number of providers that a timeout message lists by name."""
 
 ADVICE = {
     "MatchTimeout": (
@@ -67,7 +66,7 @@ ADVICE = {
     "JobStopped": "let the program call quorate.save, or use --buy now",
     "JobRejected": "run quorate explain to see how each provider responded",
 }
-"""What a requester can do about a job that ended without a result."""
+"""Advice for the requester of a job that ended without a result, by the name of the error."""
 
 
 def phase_deadline(state: JobState) -> Millis:
@@ -80,13 +79,15 @@ def phase_deadline(state: JobState) -> Millis:
     if state.stage in ("matching", "escrow"):
         return Millis((state.moved_ms or state.submitted_ms) + timeouts.match_ms)
     if state.stage == "wraps":
-        # The default timeout is for busy providers. A client that has ended must not leave its credits held so long.
+        # The default transfer timeout is long, to wait for busy providers. Use a shorter one here, so that a client
+        # that exited before sending the keys does not leave its credits reserved that long.
         is_default = timeouts.transfer_ms == SLOT_WAIT_MS and not state.terms.is_joint
         return Millis(state.escrow_ms + (TRANSFER_MS if is_default else timeouts.transfer_ms))
     if state.stage == "round":
         return _compute_round_deadline(state)
     if state.stage == "delivering" and state.settlement and any(is_large(slot.opening) for slot in state.current.slots):
-        return Millis(state.stage_ms + max(timeouts.verify_ms, HOUR_MS))  # it is paid for, and the ledger serves it
+        # the large result is paid for, so allow time to fetch it from the ledger
+        return Millis(state.stage_ms + max(timeouts.verify_ms, HOUR_MS))
     if state.stage in ("opening", "delivering", "collecting"):
         return Millis(state.stage_ms + timeouts.verify_ms)
     if state.stage == "stopping":
@@ -95,12 +96,11 @@ def phase_deadline(state: JobState) -> Millis:
 
 
 def _compute_round_deadline(state: JobState) -> Millis:
-    """Return when the job's current round (attempt) times out.
+    """Return when the job's current round times out, in Unix milliseconds on the node's clock.
 
     Until every provider has started, the transfer timeout counts from the last assignment. Then the run timeout counts
-    from the last start. After a long wait, those that have started may finish if they are enough for a result.
-
-    The time is in Unix milliseconds on the node's clock.
+    from the last start. With a long transfer timeout, the providers that have started may finish their runs even after
+    it expires, if they are enough for a result.
     """
     timeouts = state.value.core.timeouts
     live = state.current.live
@@ -110,7 +110,8 @@ def _compute_round_deadline(state: JobState) -> Millis:
     if not waiting:
         return Millis(run_end_ms)
     if state.terms.is_joint:
-        # A liar can stall the last member's handshake, whose own timeout began only when it had its part.
+        # In a job on secret shares, a dishonest member can commit and then stall the last member's handshake. That
+        # member's own timeout starts only once it has its input, so also count from when the others committed.
         return Millis(max(*waiting, state.current.enough_ms) + timeouts.transfer_ms)
     transfer_end_ms = max(waiting) + timeouts.transfer_ms
     if keeps_waiting_members(timeouts) and len(starts) >= method_of(state.terms.proof).needed(state.current.width):
@@ -121,10 +122,8 @@ def _compute_round_deadline(state: JobState) -> Millis:
 def is_wait_ending(state: JobState, slot: Slot, now: Millis) -> bool:
     """Return whether the provider in `slot` has used most of a long transfer timeout without starting.
 
-    A provider whose memory or storage stays full refuses the job then. Such a refusal is caused by load, and must not
-    bring a substitute.
-
-    `now` is the node's time in Unix milliseconds.
+    At that point a provider whose memory or storage is still full refuses the job. Such a refusal is caused by load, so
+    the caller assigns no substitute. `now` is the node's time in Unix milliseconds.
     """
     timeouts = state.value.core.timeouts
     if slot.started_ms or state.terms.is_joint or not keeps_waiting_members(timeouts):
@@ -133,7 +132,8 @@ def is_wait_ending(state: JobState, slot: Slot, now: Millis) -> bool:
 
 
 def _compute_repeat_ms(state: JobState, slot: Slot) -> int:
-    """Return how long the provider in `slot` may go on beyond the job's time limit, to find the bill of a crash."""
+    """Return the extra milliseconds that the provider in `slot` gets to rerun a crashed program and measure its
+    fuel."""
     if not slot.is_repeating or state.escrow is None:
         return 0
     return compute_repeat_ms(state.value.core, find_funding_protocol(state.escrow))
@@ -152,8 +152,8 @@ def compute_commit_deadline(state: JobState, slot: Slot) -> int:
 def compute_reveal_deadline(state: JobState) -> int:
     """Return when the job stops waiting for its providers to reveal their votes, in Unix milliseconds.
 
-    A proof must be fetched and verified, so it gets most of the verify timeout. So does a round that is paid for,
-    because no other can follow.
+    The wait grows to three quarters of the verify timeout if a proof must still be fetched and verified, or if the
+    ledger has already paid for the round, so that no other round can follow.
     """
     is_patient = state.settlement is not None or any(slot.unchecked for slot in state.current.slots)
     return state.current.closed_ms + max(OPEN_MS, state.terms.timeouts.verify_ms * 3 // 4 if is_patient else 0)
@@ -163,15 +163,13 @@ def compute_patience_end(state: JobState) -> Millis:
     """Return when the job's round continues without the providers that have not committed to a result.
 
     Once enough providers have committed, the others get as much time again as the round has taken, so that a machine
-    half as fast is in time. A long wait for slots is not repeated. Until enough have committed, the result is a time in
-    the far future.
-
-    The time is in Unix milliseconds on the node's clock.
+    half as fast is in time. That extension is capped if the round may have spent long waiting for free workers. Until
+    enough have committed, return a time in the far future. Times are Unix milliseconds on the node's clock.
     """
     enough_ms = state.current.enough_ms
     if not enough_ms:
         return Millis(1 << 62)
-    if state.terms.is_joint:  # one that has committed may be holding up the last one, whose share the owner then needs
+    if state.terms.is_joint:  # a dishonest member may be stalling the last one, whose share the owner then needs
         return _compute_round_deadline(state)
     patience_ms = enough_ms - state.stage_ms
     if keeps_waiting_members(state.value.core.timeouts):
@@ -182,10 +180,10 @@ def compute_patience_end(state: JobState) -> Millis:
 
 
 def _needs_every_vote(state: JobState) -> bool:
-    """Return whether the round waits for all of its members that are alive.
+    """Return whether the round must wait for every member that is online: in a jury, or in the last of several rounds.
 
-    One quick liar spoils a round that closes with just enough votes. That would end a jury, and a job that has lost
-    all of its other rounds. In both cases somebody has probably lied before.
+    One fast false vote spoils a round that closes with just enough votes. In these two cases that would end the job,
+    and a dishonest provider has probably been involved already.
     """
     return state.value.core.disputes is not None or len(state.rounds) == state.terms.rounds > 1
 
@@ -211,7 +209,7 @@ def overstates_time(slot: Slot) -> bool:
 def compute_reveal_grace_ms(state: JobState) -> int:
     """Return for how many milliseconds the job waits for its remaining providers' votes once the outcome is certain.
 
-    A job on secret shares waits longer, because each reveal identifies a log that may show who lied.
+    A job on secret shares waits longer, because each reveal identifies a log that may expose a cheating operator.
     """
     return min(SILENCE_MS, state.terms.timeouts.verify_ms // 2) if state.terms.is_joint else OPEN_GRACE_MS
 

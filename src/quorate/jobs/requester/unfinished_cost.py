@@ -1,4 +1,4 @@
-"""What a job without a result costs, according to what its members reported to this node (docs/adr/jobs.md)."""
+"""Estimates the cost of a job without a result from the resource use that its providers reported (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def estimate_failed_cost(state: JobState, offer_of: Callable[[Digest], Signed]) 
 def _estimate_cost(
     state: JobState, started: Collection[NodeId], reporting: Collection[NodeId], offer_of: Callable[[Digest], Signed]
 ) -> int:
-    """Return the pay of the members that have `started` the job: by use for those `reporting` it, or else the fee."""
+    """Return the total pay of the `started` members. Those in `reporting` are paid by use, the rest the attempt fee."""
     if not started or state.roster is None:
         return 0
     core = state.value.core

@@ -1,7 +1,7 @@
-"""Vouchers for a job that a channel pays (docs/adr/market.md): the ledger neither opens nor settles anything for it.
+"""Pays for a job through a payment channel, with a voucher in place of an escrow and a settlement (docs/adr/market.md).
 
-escrow ──Covered──▶ wraps ... settling ──Paid──▶ done
-a provider that reveals no claim ──▶ matching again, without its channel
+The job goes through the usual stages, but `Covered` ends the stage `escrow`, and `Paid` ends `settling`. If the
+provider reveals no result, the job can return to `matching` and exclude that provider's channel.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def compute_owed_micro(state: JobState) -> int:
     if state.acknowledged and slot.opening:
         return due_micro(state.value, state.terms, state.offer, slot.opening.body)
     has_run = bool(slot.started_ms) or any(decode(signed.body, CancelAck).started for signed in state.cancel_acks)
-    # No ledger judges a channel, so this node decides: a provider that did not reveal its claim gets nothing.
+    # The ledger does not judge such a job, so this node decides: a provider that did not reveal its claim gets nothing.
     has_withheld = state.verdict is not None and slot.opening is None
     if not has_run or has_withheld:
         return 0
@@ -64,7 +64,7 @@ def may_move(state: JobState) -> bool:
 
 
 def move_to_another_provider(state: JobState, now: Millis) -> JobStep:
-    """Look for another provider for a job, without the payment channel whose provider has failed it.
+    """Look for another provider for a job, excluding the payment channel of the provider that failed.
 
     Nothing was paid under the old agreement, and nothing will be.
 
