@@ -149,8 +149,8 @@ def is_agreed(record: ServiceRecord, agreed: AgreedSlot) -> bool:
 def is_signed_by_leader(record: ServiceRecord, signed: SignedLead) -> bool:
     """Return whether the current leader has signed this proposal of a block, for the current term."""
     lead = signed.lead
-    is_present = (lead.service, lead.term) == (record.service, record.term)
-    return is_present and has_signed(record.seat_of(record.leader), lead, signed.signature)
+    is_current = (lead.service, lead.term) == (record.service, record.term)
+    return is_current and has_signed(record.seat_of(record.leader), lead, signed.signature)
 
 
 def is_entry_of(key: ServiceKey, entry: SlotEntry, head: Digest) -> bool:
@@ -178,13 +178,13 @@ def _is_outcome_consistent(key: ServiceKey, outcome: MessageOutcome) -> bool:
     )
 
 
-def build_read_statement(ask: AskRead, moment: ReadMoment, reply: WebReply) -> ReadStatement:
+def build_read_statement(request: AskRead, moment: ReadMoment, reply: WebReply) -> ReadStatement:
     """Return the statement that a service's host signs for a read-only request. It binds `reply` to the request and its
     nonce, and to the version of the state that was read (`moment`)."""
     return ReadStatement(
-        service=ask.service,
-        nonce=ask.nonce,
+        service=request.service,
+        nonce=request.nonce,
         moment=moment,
-        request=value_digest(ask.request),
+        request=value_digest(request.request),
         reply=value_digest(reply),
     )

@@ -147,7 +147,7 @@ def list_children(pieces: Pieces, branch: Branch) -> list[Branch]:
             field="piece",
             evidence=branch.piece,
         )
-    digests = (Digest(listed[at : at + DIGEST_BYTES]) for at in range(0, len(listed), DIGEST_BYTES))
+    digests = (Digest(listed[offset : offset + DIGEST_BYTES]) for offset in range(0, len(listed), DIGEST_BYTES))
     return [
         build_file_branch(digest, min(span, branch.size_bytes - start))
         for digest, start in zip(digests, starts, strict=True)
@@ -169,7 +169,7 @@ def _sum_sizes(items: Iterable[FolderItem]) -> int:
 
 
 def walk_chunks(
-    pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool], most: int = AMOUNT_MAX
+    pieces: Pieces, roots: Iterable[Branch], enters: Callable[[Digest], bool], limit: int = AMOUNT_MAX
 ) -> Iterator[Digest]:
     """Yield the digests of the chunks at or below `roots`, once for each distinct reference. `pieces` is the chunk
     store.
@@ -179,9 +179,9 @@ def walk_chunks(
     pending = list(roots)
     seen = set[Branch]()
     while pending:
-        if len(pending) > most:
+        if len(pending) > limit:
             raise MalformedBytes("this release of the service has too many files and chunks", field="release")
-        most -= 1
+        limit -= 1
         if (branch := pending.pop()) not in seen:
             seen.add(branch)
             yield branch.piece
@@ -189,13 +189,13 @@ def walk_chunks(
                 pending += list_children(pieces, branch)
 
 
-def find_missing_chunks(pieces: Pieces, roots: Iterable[Branch], most: int = AMOUNT_MAX) -> Iterator[Digest]:
+def find_missing_chunks(pieces: Pieces, roots: Iterable[Branch], limit: int = AMOUNT_MAX) -> Iterator[Digest]:
     """Yield the digests at or below `roots` that are missing from the store. Once they are stored, more may be found
     below them.
 
     Raise MalformedBytes after `limit` references.
     """
-    return (digest for digest in walk_chunks(pieces, roots, pieces.has, most) if not pieces.has(digest))
+    return (digest for digest in walk_chunks(pieces, roots, pieces.has, limit) if not pieces.has(digest))
 
 
 def read_file(pieces: Pieces, file: Branch, start: int = 0, end: int | None = None) -> Iterator[bytes]:
@@ -211,11 +211,11 @@ def read_file(pieces: Pieces, file: Branch, start: int = 0, end: int | None = No
             )
         yield data[max(0, start) : end]
         return
-    at = 0
+    offset = 0
     for child in list_children(pieces, file):
-        if at < end and start < at + child.size_bytes:
-            yield from read_file(pieces, child, start - at, end - at)
-        at += child.size_bytes
+        if offset < end and start < offset + child.size_bytes:
+            yield from read_file(pieces, child, start - offset, end - offset)
+        offset += child.size_bytes
 
 
 def walk_files(pieces: Pieces, folder: Digest, above: str = "") -> Iterator[tuple[str, Branch]]:
@@ -233,7 +233,9 @@ def put_file(pieces: Pieces, data: bytes | memoryview) -> Digest:
         return pieces.put(DATA + data)
     span = compute_child_bytes(len(data))
     view = memoryview(data)
-    return pieces.put(LIST + b"".join(put_file(pieces, view[at : at + span]) for at in range(0, len(data), span)))
+    return pieces.put(
+        LIST + b"".join(put_file(pieces, view[offset : offset + span]) for offset in range(0, len(data), span))
+    )
 
 
 def put_listing(pieces: Pieces, items: Sequence[FolderItem]) -> tuple[Digest, int]:

@@ -28,7 +28,7 @@ NO_MONEY = "the money of this service is used up"
 DAY_USED = "this service has reached its limit of spending for today; it goes on at 00:00 UTC"
 RENT_UNPAID = "this service owes more rent than its limit for a day allows"
 Halt: TypeAlias = Literal["stopped", "ended", "no_money", "day_used", "rent_unpaid"]
-_SENTENCES: dict[Halt | None, str] = {
+_HALT_MESSAGES: dict[Halt | None, str] = {
     "stopped": "the owner has stopped this service",
     "ended": "this service has ended",
     "no_money": NO_MONEY,
@@ -100,7 +100,7 @@ def describe_halt(record: ServiceRecord, head: ServiceHead, now_ms: int) -> str:
 
     `now_ms` is in Unix milliseconds.
     """
-    return _SENTENCES[find_halt_reason(record, head, now_ms)]
+    return _HALT_MESSAGES[find_halt_reason(record, head, now_ms)]
 
 
 def find_halt_reason(record: ServiceRecord, head: ServiceHead, now_ms: int) -> Halt | None:
@@ -120,12 +120,12 @@ def find_halt_reason(record: ServiceRecord, head: ServiceHead, now_ms: int) -> H
     use = ServiceUse(
         until_ms=now_ms + MINUTE_MS, fuel=fuel, minutes=max(head.minutes, record.meter.minutes) + 1, stored_bytes=stored
     )
-    due = record.meter.owed_micro + sum(compute_costs(record, use).values())
-    if due > record.balance_micro or not record.balance_micro:
+    due_micro = record.meter.owed_micro + sum(compute_costs(record, use).values())
+    if due_micro > record.balance_micro or not record.balance_micro:
         return "no_money"
     if owes_rent(record):
         return "rent_unpaid"
-    return "day_used" if due > compute_left_today(record, now_ms) else None
+    return "day_used" if due_micro > compute_left_today(record, now_ms) else None
 
 
 def can_work(record: ServiceRecord, now_ms: int) -> bool:

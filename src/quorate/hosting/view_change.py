@@ -38,34 +38,36 @@ def is_valid_vow(record: ServiceRecord, signed: SignedVow) -> bool:
     """Return whether a vote to replace a web service's leader is signed by a current voting host, for the current
     leadership term, with valid evidence from that term.
     """
-    vow = signed.vow
+    vote = signed.vow
     by = signed.by
-    if (vow.service, vow.term) != (record.service, record.term):
+    if (vote.service, vote.term) != (record.service, record.term):
         return False
-    if vow.agreed and (vow.agreed.result.term != record.term or vow.agreed.result.after.count <= record.start.count):
+    if vote.agreed and (vote.agreed.result.term != record.term or vote.agreed.result.after.count <= record.start.count):
         return False
-    if vow.open and vow.open.lead.before != _find_last_agreed(record, vow):
+    if vote.open and vote.open.lead.before != _find_last_agreed(record, vote):
         return False
     return (
-        has_signed(record.seat_of(by.member), vow, by.signature)
-        and (vow.agreed is None or is_agreed(record, vow.agreed))
-        and all(is_signed_by_leader(record, lead) for lead in (vow.open, *vow.twice) if lead)
+        has_signed(record.seat_of(by.member), vote, by.signature)
+        and (vote.agreed is None or is_agreed(record, vote.agreed))
+        and all(is_signed_by_leader(record, lead) for lead in (vote.open, *vote.twice) if lead)
     )
 
 
-def compute_takeover(record: ServiceRecord, vows: Iterable[SignedVow]) -> Takeover | None:
+def compute_takeover(record: ServiceRecord, votes: Iterable[SignedVow]) -> Takeover | None:
     """Return where a service's history continues under a new leader, and who may lead, or None if `votes` are too few.
 
     Pass only votes that `is_valid_vow` accepts. If a member has two votes, the later one counts.
     """
-    by_member = {signed.by.member: signed.vow for signed in vows}
+    by_member = {signed.by.member: signed.vow for signed in votes}
     # Every agreed block carries a quorum of signatures, so one vote is enough to prove it.
     start = max(
-        (_find_last_agreed(record, vow) for vow in by_member.values()), key=_rank_milestone, default=record.start
+        (_find_last_agreed(record, vote) for vote in by_member.values()), key=_rank_milestone, default=record.start
     )
     kept = record.first if start == record.start else None
     held = {
-        member: vow.open.lead.slot for member, vow in by_member.items() if vow.open and vow.open.lead.before == start
+        member: vote.open.lead.slot
+        for member, vote in by_member.items()
+        if vote.open and vote.open.lead.before == start
     }
     is_alone = len(record.seats) == 1
     caught = not is_alone and _has_conflicting_proposals(by_member.values())
@@ -87,9 +89,9 @@ def compute_takeover(record: ServiceRecord, vows: Iterable[SignedVow]) -> Takeov
     )
 
 
-def _find_last_agreed(record: ServiceRecord, vow: Vow) -> Milestone:
+def _find_last_agreed(record: ServiceRecord, vote: Vow) -> Milestone:
     """Return the latest point in the history that `vote` proves to be agreed, or else the start of the current term."""
-    return vow.agreed.result.after if vow.agreed else record.start
+    return vote.agreed.result.after if vote.agreed else record.start
 
 
 def _rank_milestone(milestone: Milestone) -> tuple[int, bytes]:
@@ -98,11 +100,11 @@ def _rank_milestone(milestone: Milestone) -> tuple[int, bytes]:
     return milestone.count, milestone.head
 
 
-def _has_conflicting_proposals(vows: Iterable[Vow]) -> bool:
+def _has_conflicting_proposals(votes: Iterable[Vow]) -> bool:
     """Return whether the hosts' votes for a new leader show that a web service's leader proposed two different blocks
     for the same position.
     """
-    leads = {signed.lead for vow in vows for signed in (vow.open, *vow.twice) if signed}
+    leads = {signed.lead for vote in votes for signed in (vote.open, *vote.twice) if signed}
     return len({lead.before for lead in leads}) < len(leads)
 
 
@@ -121,10 +123,10 @@ def _choose_leaving_member(record: ServiceRecord, by_member: Mapping[NodeId, Vow
     That is a member whose removal is requested by more members than could be dishonest, or else one that asks to leave.
     Requiring a full quorum of three would let a member stay by getting its own vote counted among the three.
     """
-    removal_votes = Counter(vow.without for vow in by_member.values())
-    seated = [seat.member for seat in record.seats]
-    voted = (member for member in seated if removal_votes[member] > record.liars_max)
-    willing = (member for member in seated if member in by_member and by_member[member].without == member)
+    removal_votes = Counter(vote.without for vote in by_member.values())
+    members = [seat.member for seat in record.seats]
+    voted = (member for member in members if removal_votes[member] > record.liars_max)
+    willing = (member for member in members if member in by_member and by_member[member].without == member)
     return next(voted, None) or next(willing, None)
 
 
@@ -132,7 +134,7 @@ def _order_successors(record: ServiceRecord, by_member: Mapping[NodeId, Vow]) ->
     """Return the candidates for a web service's next leader: the hosts with a vote in `by_member`, in rotation after
     the current leader. Those that want to leave come last.
     """
-    seated = [seat.member for seat in record.seats]
-    after = seated.index(record.leader) + 1
-    vowed = [member for member in (*seated[after:], *seated[:after]) if member in by_member]
-    return tuple(sorted(vowed, key=lambda member: by_member[member].without == member))
+    members = [seat.member for seat in record.seats]
+    after = members.index(record.leader) + 1
+    voters = [member for member in (*members[after:], *members[:after]) if member in by_member]
+    return tuple(sorted(voters, key=lambda member: by_member[member].without == member))

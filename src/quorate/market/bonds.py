@@ -27,10 +27,10 @@ def paid_days(core: JobCore) -> int:
     return count_paid_days(core.timeouts, core.proof)
 
 
-def count_paid_days(clocks: Timeouts, proof: Proof) -> int:
+def count_paid_days(timeouts: Timeouts, proof: Proof) -> int:
     """Return for how many days a surety is paid: one day for disputes, plus the whole days that the timeouts allow."""
     runs = method_of(proof).runs_in_a_row(ROUNDS_MAX)
-    return 1 + (clocks.match_ms + runs * (clocks.until_commit_ms + clocks.verify_ms)) // DAY_MS
+    return 1 + (timeouts.match_ms + runs * (timeouts.until_commit_ms + timeouts.verify_ms)) // DAY_MS
 
 
 def fee_micro(core: JobCore, genesis: Genesis) -> int:
