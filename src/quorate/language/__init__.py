@@ -1,2 +1,4 @@
-"""The contract machine (MHR-Byte, also called NXS-Byte): binary, verifier and reference interpreter.
-`docs/spec/bytecode.md` describes it. If the page and this code differ, this code is right."""
+"""The bytecode machine for contracts (MHR-Byte or NXS-Byte): binary format, verifier and reference interpreter.
+
+`docs/spec/bytecode.md` describes it. If that page and this code differ, the code is authoritative.
+"""

@@ -1,7 +1,7 @@
-"""The texts of `assert` and `raise`.
+"""Stores and finds the messages of a contract's `assert` and `raise` statements.
 
-A run can only end with a number. So the number is a checksum of the text, and the text lies among the constants of the
-program, where anybody who has the program finds it.
+A run can only abort with a number. That number is a checksum of the message, and the message is stored among the
+program's constants, so anybody who has the program can look it up.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 
 TEXT_BYTES_MAX: Final = 200
 _FIRST_CODE: Final = -(1 << 32)
-# UTF-8 has neither of the two bytes around a text.
+# A stored message is delimited by the bytes 0xFE and 0xFF, which never occur in UTF-8.
 _RECORD: Final = re.compile(rb"\xfe([^\xfe\xff]{1,%d})\xff" % TEXT_BYTES_MAX)
 
 
@@ -33,7 +33,7 @@ def may_have_text(code: int) -> bool:
 
 
 def text_of(program: bytes, code: int) -> str:
-    """The text for `code` in bytecode or WebAssembly, as one printable line. Empty if there is none."""
+    """Return the message for an abort `code` in bytecode or WebAssembly as one printable line, or an empty string."""
     for found in _RECORD.finditer(program) if may_have_text(code) else ():
         if _FIRST_CODE - zlib.crc32(found[1]) == code:
             return "".join(letter if letter.isprintable() else " " for letter in found[1].decode(errors="ignore"))

@@ -1,5 +1,4 @@
-"""Checks the arguments of a call, and places bytes in the contract's memory. Bytecode and WebAssembly contracts both
-use this code."""
+"""Validates the arguments of a call to a bytecode or WebAssembly contract, and lays them out in its memory."""
 
 from __future__ import annotations
 
@@ -13,8 +12,7 @@ from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 
 class Placed(NamedTuple):
-    """The arguments as cells; bytes become address and length. `data` has the bytes to put into memory before the
-    run."""
+    """The arguments as cells (64-bit integers; bytes become address and length), and the `data` to load by address."""
 
     cells: list[int]
     data: list[tuple[int, bytes]]
@@ -34,8 +32,7 @@ def _check_argument(name: str, takes_bytes: bool, argument: Argument) -> None:
 
 
 def check_arguments(function: str, parameters: Sequence[tuple[str, bool]], arguments: Sequence[Argument]) -> None:
-    """`parameters` has the name of each parameter, and whether it takes bytes. Raises WrongArguments, which names the
-    parameter."""
+    """Raise WrongArguments unless the arguments match `parameters`, which are pairs of name and "takes bytes"."""
     if len(arguments) != len(parameters):
         raise WrongArguments(
             f"the contract's function was called with {len(arguments)} arguments, which is the wrong number",
@@ -47,8 +44,7 @@ def check_arguments(function: str, parameters: Sequence[tuple[str, bool]], argum
 
 
 def place_arguments(arguments: Sequence[Argument], at: int, end: int) -> Placed:
-    """Places bytes one after the other from address `at`, each at a multiple of eight and none beyond `end`. Raises
-    WrongArguments if they do not fit."""
+    """Lay out bytes arguments from address `at`, aligned to eight. Raises WrongArguments if they extend past `end`."""
     placed = Placed([], [])
     for argument in arguments:
         if isinstance(argument, int):

@@ -34,7 +34,7 @@ _INNER: Final = re.compile(rf"({_NAME})/(\d+)\s*->\s*(\d+)(?:\s+locals\s+(\d+))?
 _PARAMETER: Final = re.compile(rf"({_NAME})\s*:\s*(int|bytes)")
 _LABEL: Final = re.compile(rf"({_NAME}):")
 _SAID: Final = re.compile(r'((?:[^";]|"[^"]*")*)(?:;.*)?')
-"""A line without its comment, which begins at the first semicolon outside of quotes."""
+"""Matches a line and captures the part before its comment, which begins at the first semicolon outside of quotes."""
 _DATA: Final = re.compile(r'"([^"]*)"|0x((?:[0-9a-fA-F]{2})+)')
 _NUMBERS: Final = {
     ".memory": "max_memory",
@@ -46,7 +46,7 @@ _NUMBERS: Final = {
 
 
 class _Body:
-    """An unfinished function. `jumps` and `calls` are places in its code that still need an address or an index."""
+    """An unfinished function. `jumps` and `calls` list the code offsets that still need an address or an index."""
 
     def __init__(self, name: str, parameters: int, results: int, slots: int) -> None:
         self.name, self.parameters, self.results, self.slots = name, parameters, results, slots
@@ -73,7 +73,7 @@ def parse_mode(words: list[str]) -> int:
 
 
 class _Assembly:
-    """The result of the lines read so far."""
+    """The assembler's state after the lines read so far."""
 
     def __init__(self) -> None:
         self.fields: dict[str, int] = {"max_memory": 0, "max_cycles": 1_000_000, "max_state_size": 0}
@@ -153,7 +153,7 @@ class _Assembly:
         body.code += encode(op, value)
 
     def _linked(self) -> tuple[bytes, tuple[Function, ...]]:
-        """The code with all targets and indices. The stack of each function is not known yet."""
+        """Return the code with jumps and calls resolved, and the functions, whose stack heights are still 0."""
         indices = {body.name: index for index, body in enumerate(self.bodies)}
         if len(indices) != len(self.bodies):
             raise InvalidField("two functions have the same name", field="source")
@@ -191,7 +191,7 @@ def _known(places: dict[str, int], name: str, body: _Body) -> int:
 
 
 def with_stacks(draft: Binary) -> Binary:
-    """Adds the stack that each function needs. Raises BadContract if the code has a fault."""
+    """Return `draft` with the stack height that each function needs. Raises BadContract if the code is invalid."""
     functions = []
     for index, function in enumerate(draft.functions):
         _, highest = walk_function(draft, index, decode_function(draft, index))
@@ -200,7 +200,7 @@ def with_stacks(draft: Binary) -> Binary:
 
 
 def parse(source: str) -> Binary:
-    """The contract that `source` describes. Raises InvalidField with the line, BadContract with the address."""
+    """Parse assembly text. Raises InvalidField for a syntax error, and BadContract for invalid code."""
     assembly = _Assembly()
     for number, line in enumerate(source.splitlines(), 1):
         said = _SAID.fullmatch(line)
@@ -214,7 +214,7 @@ def parse(source: str) -> Binary:
 
 
 def assemble(source: str) -> bytes:
-    """The binary of `source`. It is valid, or this raises BadContract."""
+    """Return the encoded contract for assembly text. Raises BadContract if the result is invalid."""
     data = binaries.encode(parse(source))
     binaries.decode(data)
     return data

@@ -39,7 +39,7 @@ NAME = re.compile(rb"[A-Za-z_][A-Za-z0-9_]{0,31}")
 CHECK_BYTES: Final = 4
 ALIGNMENT: Final = 8
 EMPTY_STATE_KEY: Final = blake3(b"\xa0").digest()
-"""The key of the state without entries, an empty CBOR map."""
+"""The digest that identifies the empty state, which is an empty CBOR map."""
 
 _HEADER = struct.Struct("<4sBBHIIQIHH32sHH")
 # magic, version, schedule, max_cells, max_memory, max_state_size, max_cycles, reserved, data bytes, code bytes,
@@ -48,7 +48,7 @@ _FUNCTION = struct.Struct("<HBBBB")
 
 
 class ArgumentKind(IntEnum):
-    """The kind of an argument: one cell, or bytes in memory. Bytes take two cells, for address and length."""
+    """The kind of an argument: one cell (a 64-bit integer), or bytes, which take two cells for address and length."""
 
     INT = 1
     BYTES = 2
@@ -64,7 +64,7 @@ class ExportParameter(NamedTuple):
 
 
 class Function(NamedTuple):
-    """`locals` counts the parameters too; `stack` is the greatest height of the operand stack."""
+    """A function's table entry. `locals` includes the parameters, and `stack` is the operand stack's maximum height."""
 
     start: int
     parameters: int
@@ -86,8 +86,7 @@ class Export(NamedTuple):
 
 
 class Binary(msgspec.Struct, frozen=True):
-    """The content of a binary. Bytes arguments are placed from address `reserved`. `state_key` is the key of the
-    contract's first state."""
+    """A decoded contract. Bytes arguments start at address `reserved`. `state_key` is the initial state's digest."""
 
     max_memory: int
     max_cycles: int
@@ -101,18 +100,18 @@ class Binary(msgspec.Struct, frozen=True):
     state_key: bytes = EMPTY_STATE_KEY
 
     def end_of(self, index: int) -> int:
-        """Where the code of function `index` ends."""
+        """Return the address at which the code of function `index` ends."""
         return self.functions[index + 1].start if index + 1 < len(self.functions) else len(self.code)
 
 
 def address_of(binary: bytes) -> bytes:
-    """The name of a contract."""
+    """Return the digest that identifies a contract."""
     return blake3(binary).digest()
 
 
 def declared_memory(binary: bytes) -> int:
-    """The memory that a binary asks for, in bytes. This reads only the header and checks nothing. 0 if the header is
-    incomplete."""
+    """Return the memory limit in bytes from the binary's header, without validation, or 0 if the header is
+    truncated."""
     return int(_HEADER.unpack_from(binary)[4]) if len(binary) >= _HEADER.size else 0
 
 
@@ -130,8 +129,7 @@ def _encode_export(export: Export) -> bytes:
 
 
 def encode(binary: Binary) -> bytes:
-    """The byte form. Raises ValueError or struct.error if a value does not fit into its field. Other faults are found
-    when the bytes are loaded."""
+    """Encode a contract without validating it. Raises ValueError or struct.error if a value does not fit its field."""
     header = _HEADER.pack(
         MAGIC,
         VERSION,
@@ -154,7 +152,7 @@ def encode(binary: Binary) -> bytes:
 
 
 class _Reader:
-    """Reads the binary, up to the check at its end."""
+    """Reads fields from a binary, up to the checksum at its end."""
 
     def __init__(self, data: bytes, at: int, end: int) -> None:
         self.data, self.at, self.end = data, at, end
@@ -198,7 +196,7 @@ def _read_export(reader: _Reader) -> Export:
 
 
 def _check_envelope(data: bytes, address: bytes | None) -> None:
-    """Size, magic, version, schedule, and that no byte was changed."""
+    """Validate the size, magic, version, cost schedule and checksum of a binary, and its `address` if one is given."""
     if len(data) > BINARY_BYTES_MAX:
         raise refusal(
             BinaryFault.OVERSIZE,
@@ -314,8 +312,7 @@ def _check_exports(binary: Binary) -> None:
 
 
 def decode(data: bytes, address: bytes | None = None) -> Binary:
-    """The contract in `data`. With `address`, it must be the contract with this address. The code is not checked here.
-    Raises BadContract."""
+    """Decode a contract without verifying its code. Raises BadContract if it is malformed or has another `address`."""
     _check_envelope(data, address)
     fields = _HEADER.unpack_from(data)
     cells, memory, state, cycles, reserved, data_size, code_size, state_key, functions, exports = fields[3:]

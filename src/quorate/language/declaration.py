@@ -10,7 +10,7 @@ from quorate.model.units import Digest
 
 
 def signatures_of(binary: Binary) -> tuple[FunctionSignature, ...]:
-    """The functions that may be called, by name."""
+    """Return the signatures of the exported functions, sorted by name."""
     functions = (
         FunctionSignature(
             name=export.name,
@@ -25,7 +25,7 @@ def signatures_of(binary: Binary) -> tuple[FunctionSignature, ...]:
 
 
 def contract_of(data: bytes) -> Contract:
-    """What the contract in `data` declares. Raises BadContract."""
+    """Return the limits, initial state and functions that the contract in `data` declares. Raises BadContract."""
     binary = load(data).binary
     return Contract(
         kind="bytecode",

@@ -1,5 +1,4 @@
-"""Decodes and encodes instructions. Numbers are signed LEB128 in the shortest form. The code is untrusted, so every
-fault has a name."""
+"""Encodes instructions, and decodes them from untrusted code. Numbers are signed LEB128 in the shortest form."""
 
 from __future__ import annotations
 
@@ -13,7 +12,7 @@ _FIXED_BYTES = {Immediate.NONE: 0, Immediate.TARGET: 2, Immediate.FUNCTION: 1, I
 
 
 class Instruction(NamedTuple):
-    """`immediate` is 0 where there is none; `after` is the address of the next instruction."""
+    """A decoded instruction. `immediate` is its operand or 0, and `after` is the address of the next instruction."""
 
     pc: int
     op: Op
@@ -22,7 +21,7 @@ class Instruction(NamedTuple):
 
 
 def encode_sleb(value: int) -> bytes:
-    """The shortest signed LEB128 of a cell."""
+    """Return the shortest signed LEB128 encoding of `value`."""
     out = bytearray()
     while True:
         low = value & 0x7F
@@ -34,7 +33,7 @@ def encode_sleb(value: int) -> bytes:
 
 
 def _decode_sleb(code: bytes, pc: int, end: int) -> tuple[int, int]:
-    """The value after the opcode at `pc`, and where it ends."""
+    """Return the LEB128 value that follows the opcode at `pc`, and the address after it."""
     value, at = 0, pc + 1
     while True:
         if at - pc > SLEB_BYTES_MAX:
@@ -58,7 +57,7 @@ def _decode_sleb(code: bytes, pc: int, end: int) -> tuple[int, int]:
 
 
 def decode(code: bytes, pc: int, end: int) -> Instruction:
-    """The instruction at `pc`, which must end before `end`. Modes and indices are not checked here."""
+    """Decode the instruction at `pc`, which must not extend past `end`. Modes and indices are not validated here."""
     try:
         op = Op(code[pc])
     except ValueError:
@@ -74,7 +73,6 @@ def decode(code: bytes, pc: int, end: int) -> Instruction:
 
 
 def encode(op: Op, immediate: int = 0) -> bytes:
-    """The bytes of one instruction."""
     kind = TABLE[op].immediate
     if kind is Immediate.CELL:
         return bytes([op]) + encode_sleb(immediate)

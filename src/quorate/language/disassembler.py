@@ -9,7 +9,7 @@ from quorate.language.verify import VerifiedContract, mode_of
 
 
 def _names(binary: Binary) -> list[str]:
-    """The name of each function: its exported one, or one made from its index that no export has."""
+    """Return the name of each function: its exported name, or else a unique name made from its index."""
     exported = {export.function: export.name for export in binary.exports}
     prefix = "f"
     while any(name.startswith(prefix) for name in exported.values()):
@@ -48,7 +48,7 @@ def _body(contract: VerifiedContract, index: int, names: list[str]) -> list[str]
 
 
 def disassemble(contract: VerifiedContract) -> str:
-    """The text of a loaded contract."""
+    """Return the assembly text of a loaded contract."""
     binary = contract.binary
     lines = [
         f".machine {MACHINE_NAMES[0]}",

@@ -1,7 +1,7 @@
-"""Encodes calls and decodes outcomes for engines outside of Python. `device/flat.h` has the layout.
+"""Encodes calls for contract engines outside of Python, and decodes their responses. `device/flat.h` has the layout.
 
-Answers are read as strictly as messages of strangers. Every size is checked before it is used. An invalid answer raises
-EngineFault and is never an outcome.
+A response (an "answer") is parsed as untrusted input: every size is checked before it is used, and an invalid response
+raises EngineFault instead of yielding an outcome.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _TRAPS: Final = frozenset(map(int, Trap)) - {Trap.INDIRECT_CALL}
 
 
 class NeedsRoom(Exception):
-    """The run needs a working area of `size` bytes."""
+    """Raised if the engine needs a larger working area, of `size` bytes."""
 
     def __init__(self, size: int) -> None:
         super().__init__(f"{size} bytes of working area are needed")
@@ -73,7 +73,6 @@ def _encode_argument(argument: Argument) -> bytes:
 def encode_request(
     binary: bytes, call: Call, state: ContractState | None, context: Context, address: bytes | None = None
 ) -> bytes:
-    """The bytes of a request."""
     function = call.function.encode("utf-8", "replace")
     arguments = b"".join(map(_encode_argument, call.arguments))
     balances = b"".join(_BALANCE.pack(*balance) for balance in context.balances)
@@ -96,12 +95,12 @@ def encode_request(
 
 
 def answer_size(head: bytes) -> int:
-    """The length of an answer. `head` has its first ANSWER_BYTES bytes."""
+    """Return the total length of a response, given its first ANSWER_BYTES bytes."""
     return ANSWER_BYTES + int.from_bytes(head[_RECORDS_SIZE_AT : _RECORDS_SIZE_AT + 4], "little")
 
 
 def _raise_rejection(verdict: int, detail: int, place: int, room: int) -> None:
-    """Raises the error for a verdict that is not an outcome."""
+    """Raise the error for a status which means that the engine did not complete the call."""
     if verdict == _NO_ROOM:
         raise NeedsRoom(room)
     if verdict == _NO_FUNCTION:
@@ -143,7 +142,7 @@ def _read_records(data: bytes) -> Iterator[_Record]:
 
 
 class _Effects:
-    """The effects of a run, from its records."""
+    """The logs, emitted bytes, transfers and state changes of a run, collected from the records of a response."""
 
     def __init__(self) -> None:
         self.logs: list[bytes] = []
@@ -185,8 +184,10 @@ def _effects_of(records: bytes) -> _Effects:
 
 
 def decode_answer(answer: bytes) -> CallEnd:
-    """The outcome in `answer`. Raises BadContract, UnknownFunction, WrongArguments, TooLarge, as `load` and `run` of
-    the reference do, NeedsRoom, and EngineFault for what no engine may say."""
+    """Decode an engine's response. Raises NeedsRoom, or EngineFault if the response is invalid.
+
+    Like the reference interpreter, it raises BadContract, UnknownFunction, WrongArguments or TooLarge for a bad call.
+    """
     _require(len(answer) >= ANSWER_BYTES and len(answer) == answer_size(answer), "its size")
     verdict, detail, place, count, cycles, code, _, _ = _ANSWER.unpack_from(answer)
     if verdict not in _STATUS:

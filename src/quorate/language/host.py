@@ -1,4 +1,4 @@
-"""The input and the output of a run, as frozen values. A run has no other connection to the world."""
+"""The input and the output of a contract run, as frozen values. A run has no other access to the outside."""
 
 from __future__ import annotations
 
@@ -13,19 +13,22 @@ from quorate.language.opcodes import CELL_MAX, ID_BYTES, Trap
 from quorate.language.state import Change
 
 LOG_BYTES_MAX: Final = 1 << 16
-"""The most bytes of all log records of one run together."""
+"""The maximum total size of the log records of one run."""
 LOG_RECORDS_MAX: Final = 256
 EMIT_BYTES_MAX: Final = 1 << 16
 TRANSFERS_MAX: Final = 256
 DEPOSIT_ID: Final = b"quorate:deposit."
-"""The id of no account. Its balance is the deposit of the call, so that no engine needs an instruction for that."""
+"""A reserved account id whose balance is the call's deposit, so that engines need no instruction to read a deposit."""
 
 Argument = int | bytes
 
 
 class CallStatus(StrEnum):
-    """How a run ended. UNRESOLVED means that the run needed a state or a balance that is not available here. This is no
-    fault of the contract and never a vote. The call can run again when the missing part is available."""
+    """How a run ended.
+
+    UNRESOLVED means that the run needed a state or a balance that is not available here. That is not the contract's
+    error and never counts as a vote. The call can run again once the data is available.
+    """
 
     OK = "ok"
     TRAP = "trap"
@@ -115,15 +118,17 @@ class Context(msgspec.Struct, frozen=True):
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """`amount` from the contract's own account to `to`."""
+    """A payment of `amount` from the contract's own account to the account `to`."""
 
     to: bytes
     amount: int
 
 
 class CallEnd(msgspec.Struct, frozen=True):
-    """How a run ended. All engines must agree on every field. `pc` is the last instruction that was started. `code` is
-    the argument of ABORT. Unless the run ended OK, it has no results, logs, emitted bytes, changes or transfers."""
+    """The outcome of a run, on which all engines must agree in every field.
+
+    `pc` is the last instruction started, and `code` is the argument of ABORT. Later fields are empty unless it is OK.
+    """
 
     status: CallStatus
     trap: Trap
@@ -138,7 +143,7 @@ class CallEnd(msgspec.Struct, frozen=True):
 
 
 class Trapped(Exception):
-    """Ends a run inside the machine, which turns it into a CallEnd."""
+    """Raised inside the interpreter to end a run with a trap. The interpreter converts it to a CallEnd."""
 
     def __init__(self, trap: Trap, code: int = 0) -> None:
         super().__init__(trap.name)
@@ -146,8 +151,8 @@ class Trapped(Exception):
 
 
 class Unresolved(Exception):
-    """The run needs a state or a balance that is not available. The machine turns this into a CallEnd."""
+    """Raised if a run needs a state or a balance that is not available. The interpreter converts it to a CallEnd."""
 
 
 class EngineFault(Exception):
-    """There is no outcome, because of the engine or this machine and not because of the contract."""
+    """Raised if a call has no outcome because the engine or this machine failed, and not the contract."""

@@ -1,5 +1,4 @@
-"""Collects the changes of a run. Reads see these changes first, and then the data that the run was given. If the run
-fails, the journal is dropped."""
+"""Buffers the changes of a contract run, so that its own reads see them and a failed run can discard them."""
 
 from __future__ import annotations
 
@@ -38,7 +37,7 @@ class RunJournal:
         return self._entries.get(key)
 
     def write(self, key: bytes, value: bytes | None) -> None:
-        """Sets or, with None, removes an entry."""
+        """Set a state entry, or remove it if `value` is None."""
         old = self.read(key)
         before = len(key) + len(old) if old is not None else 0
         after = len(key) + len(value) if value is not None else 0
@@ -55,13 +54,13 @@ class RunJournal:
         return changes_between(self._state, self._entries) if self._state else ()
 
     def balance(self, account: bytes) -> int:
-        """The balance of an account, including the transfers of this run."""
+        """Return the balance of an account, including the transfers of this run."""
         if account not in self._balances:
             raise Unresolved
         return self._balances[account] + self._received.get(account, 0)
 
     def transfer(self, to: bytes, amount: int) -> bool:
-        """Moves `amount` from the contract to `to`. Returns False if the contract does not have enough."""
+        """Move `amount` from the contract to `to`. Return False if the contract's balance is too low."""
         own = self.context.self_id
         if amount > self.balance(own):
             return False

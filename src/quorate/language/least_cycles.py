@@ -1,9 +1,9 @@
-"""Computes the fewest cycles of a call that returns, from the code alone.
+"""Computes a lower bound on the cycles of a successful contract call, from the code alone.
 
-This is the shortest path (Dijkstra, Numerische Mathematik 1959) through the instructions of each function. A call costs
-as much as the cheapest path through the called function. The computation is repeated until nothing changes, at most
-once for each function. No successful run costs less. Real runs may always cost more, because the path may need
-contradictory conditions, and because charges for lengths are ignored.
+The bound is the shortest path (Dijkstra, Numerische Mathematik 1959) through the instructions of each function. A call
+costs as much as the cheapest path through the called function. The computation is repeated until nothing changes, at
+most once for each function. It is possible that no real run is this cheap, because the path may need contradictory
+conditions, and because charges for lengths are ignored.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from quorate.language.opcodes import ENDS, JUMPS, TABLE, Op
 from quorate.language.verify import VerifiedContract
 
 _NEVER: Final = 1 << 63
-"""More than any run may cost."""
+"""The cost of a path that does not exist. It exceeds every cycle limit."""
 
 
 class _Ways(NamedTuple):
-    """The cheapest path through a function to its own RET, and to a HALT in it or in a called function."""
+    """The cycles of a function's cheapest path to its own RET, and to a HALT in it or in a function that it calls."""
 
     returning: int = _NEVER
     halting: int = _NEVER
 
 
 def least_cycles(contract: VerifiedContract) -> dict[str, int | None]:
-    """The fewest cycles of each exported function. None if it never returns."""
+    """Return the minimum cycles of each exported function, or None for a function that can never succeed."""
     functions = contract.binary.functions
     ways = [_Ways()] * len(functions)
     while True:
@@ -41,7 +41,7 @@ def least_cycles(contract: VerifiedContract) -> dict[str, int | None]:
 
 
 def _ways(contract: VerifiedContract, start: int, ways: list[_Ways]) -> _Ways:
-    """The cheapest paths through the function at `start`. `ways` has the present results for called functions."""
+    """Return the cheapest paths through the function at `start`, given the current `costs` of all functions."""
     waiting, done = [(0, start)], set[int]()
     returning = halting = _NEVER
     while waiting:
@@ -66,7 +66,7 @@ def _ways(contract: VerifiedContract, start: int, ways: list[_Ways]) -> _Ways:
 
 
 def _after(instruction: Instruction) -> Iterator[int]:
-    """The instructions that may follow in the same function."""
+    """Yield the addresses of the instructions that may follow in the same function."""
     if instruction.op in JUMPS:
         yield instruction.immediate
     if instruction.op not in ENDS:

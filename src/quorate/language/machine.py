@@ -1,4 +1,4 @@
-"""The state of one run: frames, memory, remaining cycles, and the journal. Instructions change it."""
+"""The interpreter's state during one contract run: frames, memory, remaining cycles and the journal of changes."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ from quorate.language.verify import VerifiedContract
 
 _CYCLES: Final = {op: row.cycles for op, row in TABLE.items()}
 CALL_DEPTH_MAX: Final = 64
-"""The most functions that are active at once, including the one that was called from outside."""
+"""The maximum number of stack frames, including that of the exported function."""
 
 
 class StackFrame:
-    """One active function. `base` counts the cells of the frames below. The caller continues at `back`."""
+    """One active call. `base` counts the cells (64-bit values) of the frames below, and `back` is the return
+    address."""
 
     __slots__ = ("back", "base", "function", "locals", "stack")
 
@@ -30,7 +31,7 @@ class StackFrame:
 
 
 class Machine:
-    """A run. Its fields may be read. They may also be set, to continue from the middle of a run."""
+    """The state of a run. Callers may read its fields, and may set them in order to resume in the middle of a run."""
 
     def __init__(
         self, contract: VerifiedContract, memory: bytearray | memoryview, journal: RunJournal, cycles: int
@@ -47,13 +48,13 @@ class Machine:
         self.results: tuple[int, ...] = ()
 
     def enter(self, frame: StackFrame) -> None:
-        """Makes `frame` the active one, before the first instruction of its function."""
+        """Make `frame` the active frame, and move to the first instruction of its function."""
         self.frames.append(frame)
         self.frame = frame
         self.pc = frame.function.start
 
     def fetch(self) -> Instruction:
-        """Reads the instruction at `pc`, for the function that executes it."""
+        """Return the instruction at `pc`, and keep it in `instruction` for the opcode's handler."""
         self.instruction = self.contract.code[self.pc]
         return self.instruction
 
@@ -64,18 +65,18 @@ class Machine:
         return self.frame.stack.pop()
 
     def pop_many(self, count: int) -> list[int]:
-        """Removes and returns the top `count` cells. The topmost one is last."""
+        """Remove and return the top `count` cells, with the topmost last."""
         stack = self.frame.stack
         taken = stack[len(stack) - count :]
         del stack[len(stack) - count :]
         return taken
 
     def charge(self, op: Op) -> None:
-        """Charges the cycles of `op`. If there are too few, ends the run before `op` has any effect."""
+        """Deduct the cycles of `op`. If too few remain, trap before `op` has any effect."""
         self._pay(_CYCLES[op])
 
     def charge_length(self, surcharge: Surcharge | None, length: int) -> None:
-        """Pays for `length` bytes."""
+        """Deduct the additional cycles for processing `length` bytes."""
         if surcharge is not None:
             self._pay(surcharge.of(length))
 
@@ -88,13 +89,13 @@ class Machine:
         self.pc = self.instruction.after
 
     def span(self, pointer: int, size: int) -> slice:
-        """The slice of `size` bytes at `pointer`. Traps if it is not inside the memory."""
+        """Return the slice of `size` bytes at `pointer`, or trap if it is not inside the memory."""
         if pointer < 0 or size < 0 or pointer + size > len(self.memory):
             raise Trapped(Trap.MEMORY_RANGE)
         return slice(pointer, pointer + size)
 
     def call(self, function: Function) -> None:
-        """Enters `function`, whose arguments are the cells on top of the stack."""
+        """Enter `function`, whose arguments are the cells on top of the stack."""
         if len(self.frames) == CALL_DEPTH_MAX:
             raise Trapped(Trap.CALL_DEPTH)
         caller = self.frame
@@ -105,7 +106,7 @@ class Machine:
         self.enter(StackFrame(function, arguments, base, self.instruction.after))
 
     def leave(self) -> None:
-        """Returns the results of the function to its caller, or ends the run with them."""
+        """Pass the function's results to its caller, or end the run with them if it has no caller."""
         left = self.frame
         if len(self.frames) == 1:
             self.end(tuple(left.stack))
@@ -121,18 +122,18 @@ class Machine:
 
 
 def in_range(value: int) -> int:
-    """`value` if it fits a cell; otherwise the run traps."""
+    """Return `value`, or trap if it does not fit a signed 64-bit cell."""
     if not CELL_MIN <= value <= CELL_MAX:
         raise Trapped(Trap.OVERFLOW)
     return value
 
 
 def unsigned(value: int) -> int:
-    """The bits of a cell as a number from 0 to 2^64 - 1."""
+    """Return the bits of a cell as a number from 0 to 2^64 - 1."""
     return value & 0xFFFF_FFFF_FFFF_FFFF
 
 
 def signed(bits: int) -> int:
-    """The cell with the low 64 of `bits`."""
+    """Return the low 64 bits of `bits` as a signed number."""
     low = unsigned(bits)
     return low - (1 << 64) if low >> 63 else low

@@ -1,7 +1,7 @@
-"""The one table of the machine: 47 opcodes with byte, immediate, stack effect, cycles, surcharge and traps.
+"""The table of the machine's 47 opcodes, with byte, immediate operand, stack effect, cycles, surcharge and traps.
 
-Verifier, reference, assembler and `docs/spec/bytecode.md` all read this table. An effect is written as the names of the
-cells before and after, the top of the stack last. Every opcode can also run out of cycles.
+The verifier, reference interpreter, assembler and `docs/spec/bytecode.md` all use it. A stack effect lists the cells
+(64-bit values) as "before - after", with the top of the stack last. Every opcode can also run out of cycles.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from enum import IntEnum, StrEnum
 from typing import Final, NamedTuple
 
 MACHINE_NAMES: Final = ("mhr-byte", "nxs-byte")
-"""Two names of the one machine."""
+"""Two accepted names for the same machine."""
 
 CELL_MIN: Final = -(2**63)
 CELL_MAX: Final = 2**63 - 1
@@ -23,8 +23,10 @@ BETA_BYTES: Final = 64
 
 
 class Trap(IntEnum):
-    """The reasons why a run fails. They depend only on program, input and limits. The numbers are in receipts, so never
-    reuse one. Only WebAssembly contracts can end with the last one."""
+    """The reasons why a run fails, which depend only on program, input and limits.
+
+    The numbers appear in receipts, so never reuse a number. INDIRECT_CALL occurs only in WebAssembly contracts.
+    """
 
     NONE = 0
     OUT_OF_CYCLES = 1
@@ -43,7 +45,7 @@ class Trap(IntEnum):
 
 
 class Immediate(StrEnum):
-    """What follows the opcode byte."""
+    """The kind of operand that follows the opcode byte."""
 
     NONE = ""
     CELL = "sleb128"
@@ -53,7 +55,7 @@ class Immediate(StrEnum):
 
 
 class Mode(IntEnum):
-    """What LOAD and STORE address. Local slot i is mode LOCAL + i."""
+    """The addressing mode of LOAD and STORE. Local slot i is mode LOCAL + i."""
 
     U8 = 0x00
     U16 = 0x01
@@ -128,7 +130,7 @@ class Op(IntEnum):
 
 
 class Surcharge(NamedTuple):
-    """Cycles that depend on a length: `cycles` for each begun `unit` of bytes beyond the first `free`."""
+    """An extra cost of `cycles` per started `unit` of bytes after the first `free`. `over` names the length operand."""
 
     cycles: int
     unit: int
@@ -144,7 +146,7 @@ class Surcharge(NamedTuple):
 
 
 class OpcodeRow(NamedTuple):
-    """One opcode. An effect of "by ..." depends on the immediate."""
+    """The properties of one opcode. An `effect` of "by ..." depends on the operand or on the current function."""
 
     effect: str
     cycles: int
@@ -162,12 +164,12 @@ class OpcodeRow(NamedTuple):
 
 
 def cells_before(effect: str) -> int:
-    """How many cells an effect takes."""
+    """Return how many cells a stack effect pops."""
     return len(effect.partition("-")[0].split())
 
 
 def cells_after(effect: str) -> int:
-    """How many cells an effect leaves."""
+    """Return how many cells a stack effect pushes."""
     return len(effect.partition("-")[2].split())
 
 

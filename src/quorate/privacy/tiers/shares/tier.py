@@ -1,4 +1,4 @@
-"""The three sides of a job on shares: its owner, a member, and everybody else."""
+"""The steps of the client, of a member and of a public verifier in a job on secret shares."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ RESULTS = 2
 
 
 class SharesOwner(SealedOwner):
-    """The client splits the input, seals each part under a key of its own, and gives each key to one place."""
+    """The client's side, which splits the input into three parts and encrypts each under its own key."""
 
     def hide(self, plaintext: bytes, core: Digest, draw: RandomBytes) -> HiddenInput:
-        """Each call deals fresh shares, so the shares of two attempts never fit together."""
+        """Split the input into fresh shares and encrypt them. Shares of different calls cannot be combined."""
         secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
         given = msgspec.msgpack.decode(plaintext, type=PlanInputs)
         dealt = _dealt(given, input_parts.deal_seed(secret.content_key))
@@ -67,7 +67,7 @@ class SharesOwner(SealedOwner):
 
 
 def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
-    # Every node imports the tiers, and only a client that deals needs numpy.
+    # Imported late: every node imports the tiers, but only a client that creates shares needs numpy.
     import numpy as np
 
     from quorate.mpc.dealer import deal, deal_key
@@ -80,16 +80,17 @@ def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
 
 
 def _for_a_proposer(execution: Execution, record: SessionRecord) -> Execution:
-    """A single owner gets more, because all data is its own. With one operator, a proposer could read other owners'
-    numbers from an unchecked share of a false product, and test guesses at them against the digests of messages."""
+    """Remove an unchecked result share and the message digests from the run of a job with several data owners.
+
+    A proposer that colludes with one operator could otherwise read other owners' numbers from the share of a falsified
+    product, and test guesses against the digests. A single owner may see both, because all data is its own.
+    """
     share = execution.output if execution.opened else b""
     log = encode(msgspec.structs.replace(record, lines=()))
     return msgspec.structs.replace(execution, output=share, log=log)
 
 
 class SharesMember(SealedMember):
-    """A provider's side of a job on shares, before and after the session."""
-
     def open(self, job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
         if not has_owners(job.core):
             return input_parts.open_part(job, place, wrapped, blob)
@@ -98,9 +99,12 @@ class SharesMember(SealedMember):
         return open_parts(job, place, wrapped, blob)
 
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
-        """Each member has another share and another record. So they vote on what they have in common: the plan, and
-        all that was opened. The nonces are left out, because a liar can tell each peer another one. The bytes that a
-        member has sent follow from the plan, and need no rounding."""
+        """Encrypt this member's result share and session record, and build its claim.
+
+        Both differ between members, so they vote on the plan and on all values that were opened. The vote omits the
+        nonces, because a dishonest member can send each peer a different one. The bytes sent follow from the plan, so
+        they need no rounding.
+        """
         assert opened.secret is not None
         record = decode(execution.log, SessionRecord)
         if has_owners(job.core):
@@ -117,7 +121,7 @@ class SharesMember(SealedMember):
         return Sealed(msgspec.structs.replace(body, out_bucket_bytes=record.sent_bytes), *blobs)
 
     def self_test(self, draw: RandomBytes) -> bool:
-        """Three parties in this process square a secret number."""
+        """Return whether three parties in this process can square a secret number."""
         try:
             import numpy as np
 
@@ -132,7 +136,7 @@ class SharesMember(SealedMember):
 
 
 class SharesPublic(SealedPublic):
-    """What nodes and readers of a receipt check of a job on shares. They need neither keys nor numpy."""
+    """The checks of a job on shares by nodes and readers of a receipt. They need neither keys nor numpy."""
 
     def require_options(self, core: JobCore) -> None:
         if core.program.kind != "plan":
@@ -170,7 +174,7 @@ class SharesPublic(SealedPublic):
         super().verify(job)
 
     def session(self, core: JobCore, program: bytes) -> SessionQuote:
-        # Imported here, so that a node that never sees a plan starts without the checker.
+        # Imported late, so that a node that never handles a plan does not load the checker.
         from quorate.mpc.plans.checker import check
         from quorate.mpc.plans.cost import cost_of
 
@@ -197,7 +201,7 @@ class SharesPublic(SealedPublic):
     def owners(
         self, core: JobCore, program: bytes, wraps: Sequence[bytes] = (), wording: Wording = SHOWN
     ) -> tuple[str, ...]:
-        """Raises a QuorateError unless each owner that is said to have signed has done so."""
+        """Return the lines about the data owners. Raises a QuorateError unless each owner's consent is valid."""
         if not has_owners(core):
             return ()
         from quorate.privacy.tiers.shares.owners import checked_gathering, owners_lines
