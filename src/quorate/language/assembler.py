@@ -33,7 +33,7 @@ _EXPORTED: Final = re.compile(rf"({_NAME})\((.*)\)\s*->\s*(\d+)(?:\s+locals\s+(\
 _INNER: Final = re.compile(rf"({_NAME})/(\d+)\s*->\s*(\d+)(?:\s+locals\s+(\d+))?")
 _PARAMETER: Final = re.compile(rf"({_NAME})\s*:\s*(int|bytes)")
 _LABEL: Final = re.compile(rf"({_NAME}):")
-_SAID: Final = re.compile(r'((?:[^";]|"[^"]*")*)(?:;.*)?')
+_CODE: Final = re.compile(r'((?:[^";]|"[^"]*")*)(?:;.*)?')
 """Matches a line and captures the part before its comment, which begins at the first semicolon outside of quotes."""
 _DATA: Final = re.compile(r'"([^"]*)"|0x((?:[0-9a-fA-F]{2})+)')
 _NUMBERS: Final = {
@@ -152,7 +152,7 @@ class _Assembly:
             body.calls.append((len(body.code) + 1, words[0]))
         body.code += encode(op, value)
 
-    def _linked(self) -> tuple[bytes, tuple[Function, ...]]:
+    def _link(self) -> tuple[bytes, tuple[Function, ...]]:
         """Return the code with jumps and calls resolved, and the functions, whose stack heights are still 0."""
         indices = {body.name: index for index, body in enumerate(self.bodies)}
         if len(indices) != len(self.bodies):
@@ -163,14 +163,14 @@ class _Assembly:
             functions.append(Function(start, body.parameters, body.results, body.slots, 0))
             code += body.code
             for at, name in body.jumps:
-                target = start + _known(body.labels, name, body)
+                target = start + _look_up(body.labels, name, body)
                 code[start + at : start + at + 2] = target.to_bytes(2, "little")
             for at, name in body.calls:
-                code[start + at] = _known(indices, name, body)
+                code[start + at] = _look_up(indices, name, body)
         return bytes(code), tuple(functions)
 
     def binary(self) -> Binary:
-        code, functions = self._linked()
+        code, functions = self._link()
         reserved = self.fields.pop("reserved", len(self.data) + -len(self.data) % ALIGNMENT)
         draft = Binary(
             functions=functions,
@@ -184,7 +184,7 @@ class _Assembly:
         return with_stacks(draft)
 
 
-def _known(places: dict[str, int], name: str, body: _Body) -> int:
+def _look_up(places: dict[str, int], name: str, body: _Body) -> int:
     if name not in places:
         raise InvalidField(f"{name} is used in {body.name}, but is not defined", field="source")
     return places[name]
@@ -203,8 +203,8 @@ def parse(source: str) -> Binary:
     """Parse assembly text. Raises InvalidField for a syntax error, and BadContract for invalid code."""
     assembly = _Assembly()
     for number, line in enumerate(source.splitlines(), 1):
-        said = _SAID.fullmatch(line)
-        text = said[1].strip() if said else line.strip()
+        match = _CODE.fullmatch(line)
+        text = match[1].strip() if match else line.strip()
         try:
             if text:
                 assembly.line(text)

@@ -119,13 +119,13 @@ def check_of(body: bytes) -> bytes:
     return blake3(body).digest()[:CHECK_BYTES]
 
 
-def _named(name: str) -> bytes:
+def _encode_name(name: str) -> bytes:
     return bytes([len(name)]) + name.encode("ascii")
 
 
 def _encode_export(export: Export) -> bytes:
-    parameters = b"".join(bytes([kind]) + _named(name) for name, kind in export.parameters)
-    return bytes([export.function]) + _named(export.name) + bytes([len(export.parameters)]) + parameters
+    parameters = b"".join(bytes([kind]) + _encode_name(name) for name, kind in export.parameters)
+    return bytes([export.function]) + _encode_name(export.name) + bytes([len(export.parameters)]) + parameters
 
 
 def encode(binary: Binary) -> bytes:

@@ -20,7 +20,7 @@ _NEVER: Final = 1 << 63
 """The cost of a path that does not exist. It exceeds every cycle limit."""
 
 
-class _Ways(NamedTuple):
+class _Costs(NamedTuple):
     """The cycles of a function's cheapest path to its own RET, and to a HALT in it or in a function that it calls."""
 
     returning: int = _NEVER
@@ -30,17 +30,17 @@ class _Ways(NamedTuple):
 def least_cycles(contract: VerifiedContract) -> dict[str, int | None]:
     """Return the minimum cycles of each exported function, or None for a function that can never succeed."""
     functions = contract.binary.functions
-    ways = [_Ways()] * len(functions)
+    costs = [_Costs()] * len(functions)
     while True:
-        again = [_ways(contract, function.start, ways) for function in functions]
-        if again == ways:
+        updated = [_compute_costs(contract, function.start, costs) for function in functions]
+        if updated == costs:
             break
-        ways = again
-    least = {export.name: min(ways[export.function]) for export in contract.binary.exports}
+        costs = updated
+    least = {export.name: min(costs[export.function]) for export in contract.binary.exports}
     return {name: None if cycles >= _NEVER else cycles for name, cycles in least.items()}
 
 
-def _ways(contract: VerifiedContract, start: int, ways: list[_Ways]) -> _Ways:
+def _compute_costs(contract: VerifiedContract, start: int, costs: list[_Costs]) -> _Costs:
     """Return the cheapest paths through the function at `start`, given the current `costs` of all functions."""
     waiting, done = [(0, start)], set[int]()
     returning = halting = _NEVER
@@ -56,16 +56,16 @@ def _ways(contract: VerifiedContract, start: int, ways: list[_Ways]) -> _Ways:
         elif instruction.op is Op.HALT:
             halting = min(halting, paid)
         elif instruction.op is Op.CALL:
-            callee = ways[instruction.immediate]
+            callee = costs[instruction.immediate]
             halting = min(halting, paid + callee.halting)
             paid += callee.returning
         if paid < _NEVER:
-            for after in _after(instruction):
+            for after in _successors(instruction):
                 heapq.heappush(waiting, (paid, after))
-    return _Ways(min(returning, _NEVER), min(halting, _NEVER))
+    return _Costs(min(returning, _NEVER), min(halting, _NEVER))
 
 
-def _after(instruction: Instruction) -> Iterator[int]:
+def _successors(instruction: Instruction) -> Iterator[int]:
     """Yield the addresses of the instructions that may follow in the same function."""
     if instruction.op in JUMPS:
         yield instruction.immediate

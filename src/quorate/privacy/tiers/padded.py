@@ -75,9 +75,9 @@ class PaddedMember(SealedMember):
         limits = job.core.limits
         tags = result_tag(key, job_id, place.agreement, output), log_tag(key, job_id, place.agreement, log)
 
-        def sealed(part: OutputPart, data: bytes, most: int) -> bytes:
+        def sealed(part: OutputPart, data: bytes, size_max: int) -> bytes:
             info = output_info(job, place.agreement, place.member, part)
-            return seal_to(job.core.result_key, padded(data, most + FRAME_BYTES), info, draw)
+            return seal_to(job.core.result_key, padded(data, size_max + FRAME_BYTES), info, draw)
 
         result = sealed("result", output, limits.output_bytes)
         sealed_log = sealed("log", log, job.core.log_bytes)

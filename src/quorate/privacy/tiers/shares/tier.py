@@ -38,7 +38,7 @@ class SharesOwner(SealedOwner):
         """Split the input into fresh shares and encrypt them. Shares of different calls cannot be combined."""
         secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
         given = msgspec.msgpack.decode(plaintext, type=PlanInputs)
-        dealt = _dealt(given, input_parts.deal_seed(secret.content_key))
+        dealt = _deal_shares(given, input_parts.deal_seed(secret.content_key))
         sealed = (input_parts.seal_part(secret.content_key, number, part, core) for number, part in enumerate(dealt, 1))
         named, blobs = zip(*sealed, strict=True)
         if given.of_owners:
@@ -66,7 +66,7 @@ class SharesOwner(SealedOwner):
         return share
 
 
-def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
+def _deal_shares(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
     # Imported late: every node imports the tiers, but only a client that creates shares needs numpy.
     import numpy as np
 
@@ -79,7 +79,7 @@ def _dealt(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
     return deal(plan, [np.frombuffer(data, "<i8").reshape(named.shape) for data, named in pairs], seed)
 
 
-def _for_a_proposer(execution: Execution, record: SessionRecord) -> Execution:
+def _redact_for_proposer(execution: Execution, record: SessionRecord) -> Execution:
     """Remove an unchecked result share and the message digests from the run of a job with several data owners.
 
     A proposer that colludes with one operator could otherwise read other owners' numbers from the share of a falsified
@@ -108,7 +108,7 @@ class SharesMember(SealedMember):
         assert opened.secret is not None
         record = decode(execution.log, SessionRecord)
         if has_owners(job.core):
-            execution = _for_a_proposer(execution, record)
+            execution = _redact_for_proposer(execution, record)
         common = job.core.program.digest + execution.opened
         context = opened.tag_key, remembered_digest(job), place.agreement
         proof = input_parts.share_proof(opened.secret.content_key, str(execution.status), execution.output)
