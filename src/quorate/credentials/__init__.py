@@ -1,1 +1,1 @@
-"""Credentials: what an issuer says about a node, a person, a program or a model. No check uses the network."""
+"""Credentials: an issuer's signed statements about a node, person, program or model. They are verified offline."""

@@ -1,10 +1,10 @@
-"""Finds the keys behind a DID, without the network: did:key, and did:web from documents that are here.
+"""Resolves a DID to its keys offline: a did:key directly, and a did:web from locally stored documents.
 
-A document lists its keys as verification methods (W3C Controlled Identifiers 1.0). A JSON Web Key signs credentials.
-A Multikey may hold a whole Quorate identity, which then signs clauses and events under that DID.
+A document lists its keys as verification methods (W3C Controlled Identifiers 1.0). A JSON Web Key signs credentials. A
+Multikey may hold a whole Quorate identity, which then signs clauses and events under that DID.
 
-A key that was rotated has the date `expires`: what it signed before still counts. From the date `revoked` on, nothing
-counts that the key has ever signed, because a thief can write any date.
+A rotated key has an `expires` date, and its earlier signatures remain valid. From a key's `revoked` date on, all its
+signatures are invalid, because a thief can backdate a signature.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class DidKey(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
 
 
 class DidDocument(msgspec.Struct, frozen=True, rename="camel"):
-    """Only the keys that `assertion_method` names may sign."""
+    """A DID document. Only the keys that `assertion_method` lists may sign."""
 
     id: str
     verification_method: tuple[DidKey, ...] = ()
@@ -74,7 +74,7 @@ class DidDocument(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class _WrittenDocument(msgspec.Struct, frozen=True, rename="camel"):
-    """A file may have a whole key where `DidDocument` has its id (DID Core, section 5.3.2)."""
+    """A DID document as found in a file, where `assertion_method` may embed whole keys (DID Core, section 5.3.2)."""
 
     id: str
     verification_method: tuple[DidKey, ...] = ()
@@ -117,7 +117,7 @@ def read_document(data: bytes) -> DidDocument:
 
 
 def document_bytes(document: DidDocument, *, is_published: bool = False) -> bytes:
-    """Other verifiers ignore the date `revoked`, so a published document lists such keys under another name."""
+    """Serialize a document. If published, it lists revoked keys separately, since other verifiers ignore `revoked`."""
     fields = {"@context": ["https://www.w3.org/ns/did/v1"], **msgspec.to_builtins(document)}
     if is_published and (former := [key.id for key in document.keys if key.revoked]):
         fields["assertionMethod"] = [key.id for key in document.keys if not key.revoked]
@@ -126,7 +126,7 @@ def document_bytes(document: DidDocument, *, is_published: bool = False) -> byte
 
 
 def documents_of(files: Iterable[bytes]) -> dict[str, DidDocument]:
-    """Raises BadCredential if two different documents claim one DID."""
+    """Parse documents, and return them by DID. Raises BadCredential if two different documents have the same DID."""
     found: dict[str, DidDocument] = {}
     for document in map(read_document, files):
         if found.setdefault(document.id, document) != document:
@@ -140,7 +140,7 @@ def documents_of(files: Iterable[bytes]) -> dict[str, DidDocument]:
 
 
 def require_no_step_back(old: DidDocument, new: DidDocument) -> None:
-    """An old copy of a document must not bring back a key that has ended."""
+    """Raise if `new` drops or postpones a key's expiry or revocation, as a replayed older document would."""
     for before in old.verification_method:
         public = before.public_key_jwk, before.public_key_multibase
         again = [key for key in new.verification_method if (key.public_key_jwk, key.public_key_multibase) == public]
@@ -157,8 +157,7 @@ def require_no_step_back(old: DidDocument, new: DidDocument) -> None:
 
 
 def keys_of(did: str, documents: Documents, at_ms: int) -> tuple[bytes | KeyBundle, ...]:
-    """The identities and plain Ed25519 keys that may sign texts and events for `did` at that time. A DID that cannot be
-    resolved has none."""
+    """Return the identities and plain Ed25519 keys that may sign for `did` at `at_ms`. An unknown DID has none."""
     if did.startswith(KEY):
         return _keys_in(did)
     living = [key for key in documents[did].keys if key.could_sign(at_ms)] if did in documents else []
@@ -174,7 +173,7 @@ def _as_did_key(key: DidKey) -> str:
 
 @lru_cache(maxsize=256)
 def _keys_in(did: str) -> tuple[bytes | KeyBundle, ...]:
-    """A single Ed25519 key may be an identity or a plain key. A component of a hybrid never stands alone."""
+    """Parse a did:key. A lone Ed25519 key counts as an identity and as a plain key; part of a hybrid key never does."""
     try:
         bundle = parse_did_key(did)
     except PeerError:
@@ -183,7 +182,7 @@ def _keys_in(did: str) -> tuple[bytes | KeyBundle, ...]:
 
 
 def signing_key(did: str, key_id: str, documents: Documents) -> DidKey:
-    """The key with which `did` signs credentials and status lists. The caller judges its dates."""
+    """Return the key with which `did` signs credentials and status lists. The caller must check its dates."""
     if did.startswith(KEY):
         return _key_of(did)
     if did not in documents:
@@ -197,7 +196,7 @@ def signing_key(did: str, key_id: str, documents: Documents) -> DidKey:
 
 
 def require_in_force(key: DidKey, signed_ms: int, at_ms: int) -> None:
-    """Raises unless a signature of `signed_ms` counts at `at_ms`."""
+    """Raise unless a signature that `key` made at `signed_ms` is valid at `at_ms`."""
     if key.is_revoked(at_ms):
         raise RevokedCredential(
             f"the issuer's key {key.id[:120]} is revoked", field="issuer", fix="ask for a new credential"
@@ -238,7 +237,7 @@ def did_of_key(ed25519: bytes) -> str:
 
 
 def with_keys(document: DidDocument, ed25519: bytes, bundle: KeyBundle, at_ms: int) -> DidDocument:
-    """The document in which this key and this identity sign. All others are rotated out."""
+    """Return the document with `ed25519` and `bundle` as its signing keys. All other keys expire at `at_ms`."""
     identity = multikey_of(bundle)
     did, wanted = document.id, {(jwk_of(ed25519), ""), (None, identity)}
     date = moment_of(at_ms)
@@ -255,7 +254,7 @@ def with_keys(document: DidDocument, ed25519: bytes, bundle: KeyBundle, at_ms: i
 
 
 def with_revoked(document: DidDocument, name: str, at_ms: int) -> DidDocument:
-    """`name` is what follows the # in the id of a key."""
+    """Return the document with the key whose id ends in `#name` revoked at `at_ms`."""
     keys = document.verification_method
     if not any(key.id.endswith(f"#{name}") for key in keys):
         known = ", ".join(key.id.rpartition("#")[2] for key in keys)

@@ -1,8 +1,7 @@
-"""One file with all that the check of a credential needs: the presentation, its status list, and the issuer's document.
+"""A file with everything needed to verify a credential: the presentation, its status list and the issuer's document.
 
-A decision in the log names its evidence bundles, so an export can be checked on a machine that knows no issuer. A DID
-document has no signature. For a did:web, the reader therefore takes the document on the word of whoever wrote the
-evidence bundle.
+A logged decision refers to its evidence bundles, so an export can be verified on a machine that has no issuer data. DID
+documents are unsigned, so for a did:web the verifier must trust the bundle's author for the document.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ BUNDLE_BYTES_MAX = 160 * 1024
 
 
 class EvidenceBundle(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`document` is empty for a did:key."""
+    """The content of the file. `document` is empty for a did:key."""
 
     presentation: str
     status_list: str
@@ -26,7 +25,7 @@ class EvidenceBundle(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def evidence_bundle_of(presentation: str, trust: TrustFiles, at_ms: int) -> bytes:
-    """For a presentation that holds."""
+    """Return the encoded evidence bundle for a presentation that has already been verified."""
     fields = read_credential(presentation).fields
     document = document_bytes(trust.documents[fields.iss]).decode() if fields.iss in trust.documents else ""
     return msgspec.json.encode(EvidenceBundle(presentation, trust.lists_for(fields, at_ms)[-1][0].token, document))

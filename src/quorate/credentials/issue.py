@@ -1,4 +1,4 @@
-"""Makes credentials and status lists. Every claim can be hidden; issuer, subject, kind and dates always show."""
+"""Issues credentials and status lists. Any claim can be hidden, but issuer, subject, kind and dates cannot."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from quorate.model.responses.credential_views import CredentialStatus
 from quorate.model.users.grant import DID
 
 PLACES = 65_536
-"""So many credentials fit into the status list of one issuer."""
+"""The number of credentials that fit into one issuer's status list."""
 ALL_VALID = bytes(PLACES // 4)
 CLAIMS_MAX = 16
 _CLAIM = re.compile(r"[a-z][a-z0-9_]{0,31}")
 
 
 class IssuerWord(NamedTuple):
-    """What an issuer says."""
+    """The statement that an issuer signs in a credential."""
 
     kind: str
     subject: str

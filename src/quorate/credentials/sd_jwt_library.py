@@ -1,7 +1,7 @@
-"""SD-JWT VC (RFC 9901), status lists and W3C proofs, through `openvc-core`. It is loaded at the first use.
+"""SD-JWT VC (RFC 9901), status lists and W3C proofs, through `openvc-core`, which is imported on first use.
 
-The library would judge dates by today's clock. So it checks signatures and disclosures only, and `verify.py` judges
-the dates as of the time that it is asked about.
+The library would check dates against the wall clock. It is therefore used only for signatures and disclosures, and
+`verify.py` checks the dates against the time that its caller gives.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from quorate.errors import BadCredential, MissingExtra
 from quorate.texts.strict_parsers import moment_of
 
 DECOYS = 2
-"""Digests that stand for no claim, so that a reader cannot be sure how many claims are hidden."""
+"""The number of dummy digests in a credential, which obscure how many claims are hidden."""
 
 
 class IssuerKey:
@@ -63,7 +63,7 @@ def _refusing(field: str) -> Iterator[None]:
 
 def _suite() -> Any:
     suite = _library("proof.sd_jwt").SdJwtVcProofSuite()
-    # No option keeps it from comparing `iat` with the wall clock. If this method is renamed, it only refuses more.
+    # No option disables the wall-clock check of `iat`. If the library renames this method, it only becomes stricter.
     suite._check_temporal = lambda *_, **__: False
     return suite
 
@@ -74,14 +74,14 @@ def signed_credential(fields: Mapping[str, Any], hidden: Iterable[str], key: Iss
 
 
 def verified_fields(presentation: str, jwk: PublicJwk) -> dict[str, Any]:
-    """What the issuer has signed and the holder has disclosed."""
+    """Verify a presentation, and return the fields that the issuer signed and the holder disclosed."""
     with _refusing("credential"):
         found = _suite().verify(presentation, public_key_jwk=msgspec.to_builtins(jwk), check_temporal=False)
     return dict(found.claims)
 
 
 def signed_statuses(fields: Mapping[str, Any], statuses: bytes, key: IssuerKey) -> str:
-    """The library's own builder dates a list in whole seconds, which cannot order two changes of one second."""
+    """Sign a status list. The library's builder is not used, as its whole-second dates cannot order quick changes."""
     packed = {"bits": 2, "lst": _library("status.token_status_list").encode_status_list(statuses)}
     parts = {"typ": "statuslist+jwt", "alg": key.alg, "kid": key.kid}, {**fields, "status_list": packed}
     signed = ".".join(_text(json.dumps(part, separators=(",", ":")).encode()) for part in parts)

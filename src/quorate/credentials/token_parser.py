@@ -1,4 +1,4 @@
-"""Reads the text of a credential or a status list. Nothing here is checked against a key: `verify.py` does that."""
+"""Parses the text of a credential or a status list. Signatures are not checked here, but in `verify.py`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LIST_BYTES_MAX = 64 * 1024
 KINDS: tuple[str, ...] = get_args(CredentialKind)
 TYPE_PREFIX = "urn:quorate:credential:"
 FILE_PREFIX = "urn:sha256:"
-"""A program or a model is named by the SHA-256 of its file."""
+"""The subject of a program or model credential is this prefix and the SHA-256 of the file."""
 RESERVED = frozenset({"iss", "sub", "vct", "iat", "nbf", "exp", "status", "cnf", "aud", "jti", "aka_vcts"})
 _JWT = r"[\w-]+\.[\w-]+\.[\w-]+"
 _CREDENTIAL, _LIST = re.compile(rf"{_JWT}~(?:[\w-]+~)*", re.ASCII), re.compile(_JWT, re.ASCII)
@@ -42,7 +42,7 @@ class _StatusClaim(msgspec.Struct, frozen=True):
 
 
 class CredentialFields(msgspec.Struct, frozen=True):
-    """What every credential shows. One without an end, or without a place in a status list, is refused."""
+    """The fields that a credential always discloses. An expiry and an index in a status list are required."""
 
     iss: _Name
     sub: _Name
@@ -71,7 +71,7 @@ class ListFields(msgspec.Struct, frozen=True):
 
 
 class CredentialText(NamedTuple):
-    """`id` is the same for a credential and for all its presentations."""
+    """A parsed, unverified credential. `id` is the same for a credential and all its presentations."""
 
     id: str
     key_id: str
@@ -123,7 +123,7 @@ def read_list(text: str) -> ListText:
 
 
 def presented(credential: str, claims: Collection[str]) -> str:
-    """The credential with these claims only. The others remain as salted digests."""
+    """Return a presentation that discloses only `claims`. The other claims remain as salted digests."""
     read_credential(credential)
     signed, *disclosures, _ = credential.split("~")
     names = {one: _part(one, tuple[str, str, Any], "credential")[1] for one in disclosures}

@@ -1,8 +1,8 @@
-"""Says what a credential proves at a given time, from the DID documents and status lists that are handed in.
+"""Determines what a credential proves at a given time, from the DID documents and status lists that are passed in.
 
-Whoever asks names the issuers that count: a signed policy, a signed clause, or a person at the prompt. A credential
-whose status list is missing proves nothing. All known lists count, also those with a later date, so that neither an
-old list nor a clock that was set back undoes a revocation. `TrustFiles.as_of` gives what was known at an earlier time.
+The caller supplies the trusted issuers, which come from a signed policy, a signed clause or the command line. A
+credential whose status list is missing proves nothing. All known lists apply, even those dated in the future, so that
+neither an old list nor a clock that was set back undoes a revocation. Use `TrustFiles.as_of` to check a past decision.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ from quorate.model.responses.credential_views import CredentialStatus
 from quorate.model.signing.identity import KeyBundle
 
 STATUSES: tuple[CredentialStatus, ...] = ("valid", "revoked", "suspended")
-"""In the order of their numbers in a status list."""
+"""The statuses, indexed by their numeric value in a status list."""
 STATUSES_BYTES_MAX = 256 * 1024
 EARLY_MS = 60_000
-"""The issuer's clock may be so far ahead."""
+"""How far the issuer's clock may be ahead."""
 Claims: TypeAlias = Mapping[str, str]
 IssuersClaims: TypeAlias = Mapping[str, dict[str, str]]
 
 
 class ProvedClaims(msgspec.Struct, frozen=True):
-    """A credential that holds. `claims` has those that its holder has disclosed, and that are text."""
+    """The content of a verified credential. `claims` has the disclosed claims whose values are strings."""
 
     id: str
     issuer: str
@@ -51,11 +51,11 @@ class TrustFiles:
     lists: tuple[ListText, ...] = ()
 
     def resolver(self, at_ms: int) -> Callable[[str], tuple[bytes | KeyBundle, ...]]:
-        """For the signatures of texts and events."""
+        """Return a function that resolves a DID to the keys that may sign texts and events at `at_ms`."""
         return lambda did: keys_of(did, self.documents, at_ms)
 
     def as_of(self, at_ms: int) -> TrustFiles:
-        """Without the lists that came later. The first list of each name stays: before it, nothing else is known."""
+        """Return a copy without the status lists issued after `at_ms`, but always keep each list's oldest version."""
         first: dict[tuple[str, str], ListText] = {}
         for one in sorted(self.lists, key=lambda one: one.fields.issued_ms):
             first.setdefault((one.fields.iss, one.fields.sub), one)
@@ -63,7 +63,7 @@ class TrustFiles:
         return TrustFiles(self.documents, tuple(kept))
 
     def lists_for(self, fields: CredentialFields, at_ms: int) -> list[tuple[ListText, bytes]]:
-        """The genuine lists that have this credential, the oldest first."""
+        """Return the validly signed status lists that cover this credential, with their statuses, oldest first."""
         found = []
         for one in self.lists:
             if (one.fields.iss, one.fields.sub) == (fields.iss, fields.status.status_list.uri):
@@ -73,7 +73,7 @@ class TrustFiles:
 
 
 def statuses_of(text: ListText, documents: Documents, at_ms: int) -> bytes:
-    """Raises unless the list's issuer has signed it with a key that counts."""
+    """Return a list's packed statuses. Raises unless its issuer signed it with a key that is valid."""
     key = signing_key(text.fields.iss, text.key_id, documents)
     require_in_force(key, text.fields.issued_ms, at_ms)
     return _statuses(text.token, key.public_key_jwk, text.fields.iat)
@@ -97,7 +97,7 @@ def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, str], ...]:
 
 
 def signed_content(presentation: str, documents: Documents, at_ms: int) -> ProvedClaims:
-    """Checks the issuer's signature only: not the end of the credential, and not its status."""
+    """Verify the issuer's signature and return the content. The credential's expiry and status are not checked."""
     name, key_id, fields = read_credential(presentation)
     key = signing_key(fields.iss, key_id, documents)
     claims = dict(_claims(presentation, key.public_key_jwk))
@@ -115,7 +115,7 @@ def signed_content(presentation: str, documents: Documents, at_ms: int) -> Prove
 
 
 def status_of(fields: CredentialFields, trust: TrustFiles, at_ms: int) -> CredentialStatus:
-    """A revocation in any list is final. A suspension holds until a newer list lifts it."""
+    """Return a credential's status. A revocation in any list is final, but a newer list can lift a suspension."""
     lists = trust.lists_for(fields, at_ms)
     fix = "run quorate credential add FILE, with the issuer's newest status list"
     if not lists:
@@ -135,7 +135,7 @@ def status_of(fields: CredentialFields, trust: TrustFiles, at_ms: int) -> Creden
 
 
 def proved(presentation: str, trust: TrustFiles, issuers: Collection[str], at_ms: int) -> ProvedClaims:
-    """Raises BadCredential, RevokedCredential or MissingExtra unless the credential holds at that time."""
+    """Fully verify a credential at `at_ms`. Raises BadCredential, RevokedCredential or MissingExtra."""
     name, _, fields = read_credential(presentation)
     about = f"credential {name}"
     if fields.iss not in issuers:
@@ -158,7 +158,7 @@ def proved(presentation: str, trust: TrustFiles, issuers: Collection[str], at_ms
 def holding(
     presentations: Iterable[str], subject: str, trust: TrustFiles, issuers: Collection[str], at_ms: int
 ) -> dict[str, ProvedClaims]:
-    """Those of the presentations that hold and are about `subject`. It never raises: what fails proves nothing."""
+    """Return the content of each valid presentation about `subject`. Invalid ones are skipped without an error."""
     found = {}
     for presentation in presentations if issuers else ():
         with suppress(BadCredential, RevokedCredential, MissingExtra):
@@ -168,7 +168,7 @@ def holding(
 
 
 def claims_of(credentials: Iterable[ProvedClaims], kind: str) -> dict[str, dict[str, str]]:
-    """What each issuer says in credentials of this kind. A claim on which it contradicts itself is left out."""
+    """Return each issuer's claims in credentials of this kind. A claim with conflicting values is omitted."""
     values: dict[tuple[str, str], set[str]] = {}
     for one in credentials:
         for name, value in one.claims.items() if one.kind == kind else ():
@@ -183,7 +183,7 @@ def claims_of(credentials: Iterable[ProvedClaims], kind: str) -> dict[str, dict[
 def demanded(
     presentations: Sequence[str], about: tuple[str, str], trust: TrustFiles, issuers: Collection[str], at_ms: int
 ) -> str:
-    """The first presentation that holds. `about` is its kind and its subject. Raises with the reason if none holds."""
+    """Return the first valid presentation for `about`, a (kind, subject) pair. If there is none, raise the reason."""
     kind, subject = about
     refusal: BadCredential | RevokedCredential = BadCredential(
         f"a credential of the kind {kind} is required, and none was found",

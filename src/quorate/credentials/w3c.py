@@ -1,4 +1,4 @@
-"""Restates credentials and their statuses for verifiers of W3C Verifiable Credentials 2.0.
+"""Converts credentials and their statuses to W3C Verifiable Credentials 2.0.
 
 The documents are returned unsigned. An exported credential has the same index in the status lists as its SD-JWT, so one
 revocation covers both.
@@ -19,19 +19,19 @@ from quorate.texts.strict_parsers import moment_of
 
 BASE_CONTEXT = "https://www.w3.org/ns/credentials/v2"
 ISSUER_TERMS_CONTEXT = "https://www.w3.org/ns/credentials/undefined-terms/v2"
-"""A context of our own would need a web address, because some verifiers of this suite refuse an inline one."""
+"""Used instead of a Quorate context, which would need a URL because some verifiers refuse an inline context."""
 PURPOSES: dict[str, CredentialStatus] = {"revocation": "revoked", "suspension": "suspended"}
 LIST_BITS = 131_072
 """The shortest list that Bitstring Status List 1.0 allows."""
 
 
 def name_list_file(issuer: str, purpose: str) -> str:
-    """Return the file name of a status list. It has the DID's method, because one issuer can have a DID of each."""
+    """Return a status list's file name. It includes the DID method, because an issuer can have a DID of each method."""
     return f"{issuer.split(':')[1]}-{purpose}.json"
 
 
 def locate_list(issuer: str, purpose: str) -> str:
-    """Return the URL of a status list. That of a did:web is beside its did.json."""
+    """Return the URL of a status list. For a did:web, the list is in the same directory as its did.json."""
     base = issuer
     if issuer.startswith(WEB):
         host, *path = issuer.removeprefix(WEB).split(":")

@@ -1,7 +1,4 @@
-"""The decision of a policy. A deny wins over any allow, silence is a no, and a rule that fails is a no.
-
-Several policies may stand side by side. Each of them must allow.
-"""
+"""Evaluates policies. A deny rule overrides any allow rule, and a failing rule or no matching rule means denial."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ SILENCE = CARRIED["policy_silence"]
 
 
 class Decision(NamedTuple):
-    """`policy` is name@version, and empty if no policy stands. `fault` says why the rule has failed, if it has."""
+    """A policy's decision. `policy` is name@version, or empty without a policy. `fault` is the rule's error, if any."""
 
     allowed: bool
     policy: str = ""
@@ -65,12 +62,12 @@ def decide(policies: Sequence[Policy], question: Question) -> Decision:
 def decide_each(
     policies: Sequence[Policy], at: AskedAt, job: Fields, others: Sequence[Fields | None]
 ) -> list[Decision]:
-    """The decisions about one job with each of the others, such as all offers."""
+    """Return one decision for the job with each of `others`, such as with each offer."""
     found = [NO_POLICY] * len(others)
     kind = str(job.get("kind"))
     if layers := JAIL_LAYERS.get(kind):
         others = [_with_only(layers, other) for other in others]
-    # A model on which providers vote is a native job. The rules about models hold for it too.
+    # A model whose output providers vote on runs as a native job, but the rules about models also apply to it.
     as_model = [job | {"kind": "model", "program": job["voted_model"]}] if "voted_model" in job else []
     for policy in policies:
         older = OLDER_KINDS.get(kind, ()) if policy.kind_words and kind not in policy.kind_words else ()
@@ -89,7 +86,8 @@ def _with_only(layers: Sequence[str], offer: Fields | None) -> Fields | None:
 
 
 def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields | None]) -> list[Decision]:
-    """Offers that differ only in what no rule reads are asked once."""
+    """Return one policy's decisions. Entries of `others` that agree in all fields that rules read are evaluated
+    once."""
     here = policy.at[at]
     own = BESIDE_JOB[at]
     known = dict[str, Decision]()
@@ -98,7 +96,7 @@ def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields
         *(Decision(rule.allows, policy.id, rule.name) for rule in here.rules),
         Decision(False, policy.id, SILENCE),
     ]
-    # `repr` escapes NUL and half characters. Only facts with them need the slow check of `texts.cel`.
+    # `repr` escapes NUL and lone surrogates, so only facts with a backslash need the slow validation in `texts.cel`.
     is_plain = "\\" not in repr(job)
     for other in others:
         seen = _seen(policy, here, other)

@@ -1,4 +1,4 @@
-"""Who must sign a text, and which text may replace another. Clauses, policies and orders share these rules."""
+"""The rules for who must sign a clause, policy or emergency order, and for when a new version may replace it."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ class Authorities(NamedTuple):
     needed: int
 
     def signers(self, text: SignedText, resolve: Resolver = no_resolver, name: str = "text") -> tuple[str, ...]:
-        """Raises TooFewSignatures or BadSignature."""
+        """Verify that enough authorities signed `text`, and return them. Raises TooFewSignatures or BadSignature."""
         return require_signed(text, self.dids, self.needed, resolve, name)
 
 
 def did_named(word: str, names: Mapping[str, str], field: str) -> str:
-    """`word` is a DID, or a key of the text's table [names]."""
+    """Return the DID for `word`, which is either a DID or a key of the text's [names] table."""
     did = names.get(word, word)
     if not _DID.fullmatch(did):
         fix = f'write a DID, or put {word[:48]} = "did:..." under [names]; `quorate key list` shows yours'
@@ -57,8 +57,8 @@ def authorities_of(dids: Sequence[str], needed: int, name: str) -> Authorities:
 def require_successor(
     text: SignedText, name: str, version: int, standing: tuple[int, Authorities], resolve: Resolver = no_resolver
 ) -> None:
-    """A new version needs a higher number, and the authorities of the standing one as well as its own. Otherwise
-    anybody could replace a text by one that names only themselves."""
+    """Raise unless `text` has a higher version than the current text, and the current authorities signed it. Otherwise
+    anybody could replace a text with one that lists only themselves as authorities."""
     number, authorities = standing
     if version <= number:
         said = f"version {version} is not above {name}@{number}, the current version"

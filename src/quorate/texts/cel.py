@@ -1,15 +1,14 @@
 """Conditions and amounts in CEL, through `cel-expr-python`.
 
-A signed text names its edition with the key `conditions`. The library evaluates edition 1, which holds without that
-key. `cel_evaluator.py` evaluates edition 2 on the library's syntax tree. The answers of an edition never change.
+A signed text selects an edition with the key `conditions`. The library evaluates edition 1, the default.
+`cel_evaluator.py` evaluates edition 2 on the library's syntax tree. The results of an edition never change.
 
-The library returns a fault as a value, and that value is a text, which Python takes for true. So only a result of the
-type BOOL is a yes or a no here. Everything else is a `Fault`, which refuses to be used as a condition.
+The library returns an error as a string value, which is truthy in Python. So only a result of the type BOOL counts as
+true or false here. Everything else becomes a `Fault`, which raises if it is used as a boolean.
 
-The library limits nesting and iterations, but not memory. A text can only grow a value exponentially if it binds it to
-a variable again and again. So `map`, loops inside loops and `+` inside loops are refused.
-
-Nor does it limit time. One long pattern of `matches` takes minutes, so patterns are few, short and outside loops.
+The library limits nesting and iterations, but not memory. An expression can grow a value exponentially only by
+repeatedly binding it to a variable, so `map`, nested loops and `+` inside loops are refused. The library does not limit
+time either. One long `matches` pattern takes minutes, so patterns must be few, short and outside loops.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ Facts = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class Fault:
-    """An expression gave no answer. That is neither a yes nor a no."""
+    """The result of an evaluation that failed. It is neither true nor false."""
 
     reason: str
 
@@ -59,8 +58,8 @@ class Fault:
 
 
 class Expression:
-    """A compiled text. `variables` are the names that it may use. Raises BadText, which names `field`.
-    `tree` is None in edition 1."""
+    """A compiled CEL expression that may use the given `variables`. Invalid text raises BadText for `field`. `tree` is
+    the syntax tree in edition 2, and None in edition 1."""
 
     result = "DYN"
     result_words = ""
@@ -93,7 +92,7 @@ class Expression:
         return number_fields(self.tree) if self.tree else ()
 
     def value(self, facts: Facts, *, is_plain: bool = False) -> Any:
-        """The result, or a Fault. `is_plain` promises that `plain_facts` has made the facts, which saves time."""
+        """Return the result, or a Fault. Pass `is_plain` to skip converting facts that came from `plain_facts`."""
         try:
             facts = facts if is_plain else plain_facts(facts)
             if self.tree:
@@ -111,8 +110,8 @@ class Expression:
             return Fault(_said(fault))
 
     def _result(self, value: Any) -> Any:
-        """A share of an amount is seldom whole, so it loses its fraction here, once. A fraction that is only passed on
-        is a fault: its source may have meant another unit."""
+        """Check the type of an edition 2 result. A fraction is truncated if the expression multiplies or divides, as
+        for a share of an amount. Otherwise it is an error, because the source may have used another unit."""
         if type(value) is Fraction and self.result != "BOOL":
             if not self.calls("*", "/"):
                 return Fault("the result is no whole number; int(...) drops its fraction")
@@ -141,8 +140,8 @@ class WholeNumber(Expression):
 
 
 class ConditionList:
-    """Asks many conditions of edition 1 in one call, which is eight times as fast. One fault spoils the whole list:
-    then each condition is asked alone."""
+    """Evaluates many edition 1 conditions in one library call, which is eight times as fast. An error in any condition
+    fails that call, and the conditions are then evaluated one by one."""
 
     def __init__(self, conditions: Sequence[Condition]) -> None:
         self._conditions = tuple(conditions)
@@ -159,8 +158,8 @@ class ConditionList:
 
 
 class FirstYes:
-    """Finds the first yes among `conditions`, and asks none after it. Those from `all_from` on are all
-    asked, so that a fault of any of them shows."""
+    """Finds the first true condition, and skips the rest. If none before the index `all_from` is true, all from that
+    index on are evaluated, so that an error in any of them is detected."""
 
     def __init__(self, conditions: Sequence[Condition], all_from: int) -> None:
         texts = [f"({each.text}\n)" for each in conditions]
@@ -171,7 +170,7 @@ class FirstYes:
         self._program = _joint_program(f"{chain}0{bits}", conditions)
 
     def place(self, facts: Facts) -> int | None:
-        """The index of the first yes, or -1 without any. None after a fault. `facts` must be plain."""
+        """Return the first true condition's index, -1 if none, or None on an error. `facts` is from `plain_facts`."""
         if self._program is None:
             return self._place_one_by_one(facts)
         try:
@@ -194,7 +193,7 @@ class FirstYes:
 
 
 def _joint_program(text: str, conditions: Sequence[Condition]) -> Any:
-    """None if the library does not evaluate these conditions, or if together they are nested too deeply for it."""
+    """Compile `text`, which combines `conditions`. Return None for edition 2, or if it is nested too deeply."""
     if any(each.tree for each in conditions):
         return None
     try:
@@ -204,14 +203,14 @@ def _joint_program(text: str, conditions: Sequence[Condition]) -> Any:
 
 
 def plain_facts(facts: Facts) -> dict[str, Any]:
-    """The facts as dicts and lists, which the library wants. Raises ValueError for NaN, NUL and huge integers, and
-    RecursionError for deep values."""
+    """Validate the facts, and convert them to the dicts and lists that the library needs. Raises ValueError for NaN,
+    NUL and huge integers, and RecursionError for deeply nested values."""
     require_plain(facts)
     return {name: _plain(value) for name, value in facts.items()}
 
 
 def tokens_of(text: str) -> list[str]:
-    """The words and signs of an expression, without its comments."""
+    """Return the tokens of an expression, without its comments."""
     return [token for token in _TOKEN.findall(text) if not token.startswith("//")]
 
 
@@ -222,7 +221,7 @@ def _plain(value: Any) -> Any:
 
 
 def _with_one_number_type(text: str) -> str:
-    """For the library's type check, which would refuse `size(a) / 2 > 0.5`. Every token keeps its column."""
+    """Turn all numbers into ints, keeping columns, so that the library's type check accepts `size(a) / 2 > 0.5`."""
 
     def as_int(found: re.Match[str]) -> str:
         token = found[0]
@@ -234,7 +233,7 @@ def _with_one_number_type(text: str) -> str:
 
 
 def _require_sound_literals(text: str, tree: Term) -> None:
-    """Raises NoAnswer or Abort for what would fail, or mislead, with any facts."""
+    """Raise NoAnswer or Abort for a literal that would fail or lose precision, whatever the facts are."""
     for found in _NUMBER_OR_TOKEN.finditer(text):
         if found["decimal"] and not found[0].isdigit():
             meant = spelled_number(found[0])
@@ -255,7 +254,7 @@ def _require_sound_literals(text: str, tree: Term) -> None:
 
 
 def _require_pattern(call: Term, pattern: str, meter: Meter) -> None:
-    """A costly pattern is only counted, so that reading a text stays quick."""
+    """Charge for a pattern and check its syntax. The check skips costly patterns, so that parsing stays fast."""
     meter.charge(cost := pattern_cost(pattern, 0))
     try:
         if cost <= _TRIED_PATTERN_COST_MAX:
@@ -304,7 +303,7 @@ def _require_bounded(text: str, field: str) -> None:
 
 
 def _require_short_patterns(tokens: list[str], field: str) -> None:
-    """A pattern from the facts would let a sender choose how long the answer takes."""
+    """Allow only a few short literal patterns. A pattern from the facts would let a sender control the running time."""
     calls = [tokens[at + 2 : at + 4] for at in range(len(tokens)) if tokens[at : at + 2] == ["matches", "("]]
     is_short = all(call[1:] == [")"] and call[0][-1] in "'\"" and len(call[0]) <= PATTERN_CHARS_MAX for call in calls)
     if len(calls) > PATTERNS_MAX or not is_short:
@@ -335,7 +334,7 @@ class NumberField(NamedTuple):
     may_lack: bool
 
     def flaw(self, facts: Mapping[str, Any]) -> str:
-        """Empty if the field is in order."""
+        """Return an error message if the field is wrongly missing or is not a number, and otherwise ""."""
         value: Any = facts
         for key in self.path:
             keys = range(len(value)) if isinstance(value, list) and type(key) is int else ()
@@ -346,10 +345,9 @@ class NumberField(NamedTuple):
 
 
 def number_fields(tree: Term) -> tuple[NumberField, ...]:
-    """Find the fields that a condition takes for numbers. A broken reading is then refused also where `||` or `&&`
-    would have passed over it.
+    """Return the fields that a condition uses as numbers, so that a bad value is caught even if `||` or `&&` skips it.
 
-    A field may lack if the text asks whether it is there. It is left out if the text asks what it is.
+    A field may be missing if the condition tests for its presence. It is omitted if the condition tests its type.
     """
     terms = list(tree.walk())
     any_kind = {path for term in terms for path in _asked_for_kind(term)}

@@ -1,5 +1,5 @@
-"""Evaluates a syntax tree by edition 2: fields, logic, equality and loops. docs/spec/clauses.md has the
-rules. The library's own evaluator has no exact numbers, no order of maps and no meter."""
+"""Evaluates a CEL syntax tree under edition 2 (docs/spec/clauses.md): field access, logic, equality and loops. The
+library's own evaluator lacks exact numbers, a defined order of map keys, and cost metering."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from quorate.texts.cel_syntax import Term
 from quorate.texts.cel_values import NUMBERS, Abort, BoolKey, Meter, NoAnswer, kind_of
 
 _OVERRULED_FAULT = 40
-"""The charge for wording a fault and raising it."""
+"""The cost charged for formatting and raising an error that is then caught."""
 
 
 def evaluated(term: Term, facts: Mapping[str, Any]) -> Any:
-    """`facts` must be plain. Raises NoAnswer or Abort."""
+    """Evaluate `term` on facts from `plain_facts`. Raises NoAnswer or Abort."""
     return _Evaluation(facts).value(term)
 
 
@@ -75,7 +75,7 @@ class _Evaluation(Meter):
         return found
 
     def _items(self, values: Any, term: Term) -> list[Any]:
-        """The items of a list, or the keys of a map in rising order."""
+        """Return the items of a list, or the keys of a map in ascending order."""
         if type(values) is list:
             return values
         if type(values) is not dict:
@@ -104,7 +104,7 @@ class _Evaluation(Meter):
         return value
 
     def _attempt(self, term: Term) -> bool | str:
-        """The answer, or the reason of a fault that may be overruled."""
+        """Return the term's truth value, or its error message, which is ignored if another operand decides."""
         try:
             return self._truth(term)
         except NoAnswer as fault:
@@ -112,7 +112,7 @@ class _Evaluation(Meter):
             return str(fault)
 
     def _loop(self, name: str, source: Term, body: Term) -> Any:
-        """It asks about every item, so a text among numbers shows wherever it stands."""
+        """Evaluate a loop without short-circuiting, so that a string among numbers is detected at any position."""
         items, answers = self._items(self.value(source), source), []
         for item in items:
             self._item = item
@@ -125,7 +125,7 @@ class _Evaluation(Meter):
         return answers.count(True) == 1 if name == "exists_one" else _joined(answers, name == "exists")
 
     def _equal(self, left: Any, right: Any, sides: tuple[Term, ...]) -> bool:
-        """CEL finds "0" != 0 true. Here only the author may compare a number with something else, as in `!= null`."""
+        """Compare values. A number may meet a non-number only if that is a literal (`!= null`), unlike in plain CEL."""
         self.charge(1)
         if (type(left) in NUMBERS) != (type(right) in NUMBERS):
             other = sides[1 if type(left) in NUMBERS else 0]
@@ -149,12 +149,12 @@ class _Evaluation(Meter):
         if type(within) is dict and type(value) is str and sides[1].kind in ("variable", "item", "index"):
             return self._key(value) in within
         items = [self.read(item) for item in self._items(within, sides[1])]
-        if self._is_written(sides[1]):  # an author who lists 0 and "none" expects both kinds
+        if self._is_written(sides[1]):  # a literal list such as [0, "none"] mixes types on purpose
             items = [item for item in items if kind_of(item) == kind_of(value)] or items
         return True in [self._equal(value, item, sides) for item in items]
 
     def _is_written(self, term: Term) -> bool:
-        """Its whole value stands in the text."""
+        """Return whether the term consists only of literals."""
         self.charge(1)
         return term.kind == "literal" or (term.kind in ("list", "map") and all(map(self._is_written, term.parts)))
 
