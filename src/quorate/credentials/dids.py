@@ -160,8 +160,8 @@ def keys_of(did: str, documents: Documents, at_ms: int) -> tuple[bytes | KeyBund
     """Return the identities and plain Ed25519 keys that may sign for `did` at `at_ms`. An unknown DID has none."""
     if did.startswith(KEY):
         return _keys_in(did)
-    living = [key for key in documents[did].keys if key.could_sign(at_ms)] if did in documents else []
-    return tuple(found for key in living for found in _keys_in(_as_did_key(key)))
+    valid = [key for key in documents[did].keys if key.could_sign(at_ms)] if did in documents else []
+    return tuple(found for key in valid for found in _keys_in(_as_did_key(key)))
 
 
 def _as_did_key(key: DidKey) -> str:
@@ -213,8 +213,8 @@ def require_in_force(key: DidKey, signed_ms: int, at_ms: int) -> None:
 def _key_of(did: str) -> DidKey:
     try:
         bundle = parse_did_key(did)
-    except PeerError as fault:
-        raise BadCredential(f"the issuer is not a valid did:key: {fault.message}", field="issuer") from None
+    except PeerError as error:
+        raise BadCredential(f"the issuer is not a valid did:key: {error.message}", field="issuer") from None
     if bundle.suite is not Suite.ED25519:
         raise BadCredential(
             f"the issuer has a key of {bundle.suite}, which is not supported for credentials",

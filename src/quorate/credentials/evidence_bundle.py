@@ -40,7 +40,7 @@ def read_evidence_bundle(data: bytes) -> EvidenceBundle:
         )
     try:
         return msgspec.json.decode(data, type=EvidenceBundle)
-    except (msgspec.DecodeError, UnicodeDecodeError) as fault:
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise BadCredential(
-            f"the credential's evidence file cannot be read: {str(fault)[:120]}", field="dossier"
+            f"the credential's evidence file cannot be read: {str(error)[:120]}", field="dossier"
         ) from None

@@ -34,24 +34,24 @@ def list_name(issuer: str) -> str:
     return f"{issuer}/status/1"
 
 
-def require_sound(said: IssuerWord) -> None:
-    if said.kind not in KINDS:
-        raise InvalidField(f"{said.kind[:32]!r} is not a kind of credential", field="kind", limit=", ".join(KINDS))
-    prefix = DID if said.kind in ("node", "person") else FILE_PREFIX
-    if not re.fullmatch(f"{prefix}[0-9a-f]{{64}}", said.subject):
+def require_sound(content: IssuerWord) -> None:
+    if content.kind not in KINDS:
+        raise InvalidField(f"{content.kind[:32]!r} is not a kind of credential", field="kind", limit=", ".join(KINDS))
+    prefix = DID if content.kind in ("node", "person") else FILE_PREFIX
+    if not re.fullmatch(f"{prefix}[0-9a-f]{{64}}", content.subject):
         raise InvalidField(
-            f"{said.subject[:90]!r} is not a valid subject for this kind of credential",
+            f"{content.subject[:90]!r} is not a valid subject for this kind of credential",
             field="subject",
             limit=f"{prefix} and 64 characters of 0-9a-f",
         )
-    if len(said.claims) > CLAIMS_MAX:
+    if len(content.claims) > CLAIMS_MAX:
         raise InvalidField(
-            f"the credential has {len(said.claims)} claims, which is too many",
+            f"the credential has {len(content.claims)} claims, which is too many",
             field="claim",
             limit=str(CLAIMS_MAX),
             fix="issue two credentials",
         )
-    for name, value in said.claims.items():
+    for name, value in content.claims.items():
         if not _CLAIM.fullmatch(name) or name in RESERVED:
             limit = f"1 to 32 of a-z, 0-9 and _, and none of {', '.join(sorted(RESERVED))}"
             raise InvalidField(f"{name[:40]!r} is not a valid name for a claim", field="claim", limit=limit)
@@ -59,18 +59,18 @@ def require_sound(said: IssuerWord) -> None:
             raise InvalidField("the value of this claim is not printable text", field=name, limit="one line of text")
 
 
-def credential(said: IssuerWord, issuer: str, key: IssuerKey, place: int) -> str:
-    require_sound(said)
+def credential(content: IssuerWord, issuer: str, key: IssuerKey, place: int) -> str:
+    require_sound(content)
     fields = {
-        **said.claims,
+        **content.claims,
         "iss": issuer,
-        "sub": said.subject,
-        "vct": TYPE_PREFIX + said.kind,
-        "iat": said.issued_ms // 1000,
-        "exp": said.expires_ms // 1000,
+        "sub": content.subject,
+        "vct": TYPE_PREFIX + content.kind,
+        "iat": content.issued_ms // 1000,
+        "exp": content.expires_ms // 1000,
         "status": {"status_list": {"idx": place, "uri": list_name(issuer)}},
     }
-    text = sd_jwt_library.signed_credential(fields, said.claims, key)
+    text = sd_jwt_library.signed_credential(fields, content.claims, key)
     if len(text) > CREDENTIAL_BYTES_MAX:
         limit = f"{CREDENTIAL_BYTES_MAX:,} bytes"
         raise TooLarge(

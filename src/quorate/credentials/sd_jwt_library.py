@@ -50,14 +50,14 @@ def require_library() -> None:
 
 
 @contextmanager
-def _refusing(field: str) -> Iterator[None]:
+def _map_errors(field: str) -> Iterator[None]:
     error = _library("errors").OpenvcError
     try:
         yield
     except (error, ValueError, TypeError, OverflowError, RecursionError) as fault:
-        said = ascii(str(fault)[:160])[1:-1]
+        reason = ascii(str(fault)[:160])[1:-1]
         raise BadCredential(
-            f"the {field} is altered or malformed: {said}", field=field, fix="ask its issuer for it again"
+            f"the {field} is altered or malformed: {reason}", field=field, fix="ask its issuer for it again"
         ) from None
 
 
@@ -69,13 +69,13 @@ def _suite() -> Any:
 
 
 def signed_credential(fields: Mapping[str, Any], hidden: Iterable[str], key: IssuerKey) -> str:
-    with _refusing("credential"):
+    with _map_errors("credential"):
         return str(_suite().issue(dict(fields), signing_key=key, disclosable=sorted(hidden), decoys=DECOYS))
 
 
 def verified_fields(presentation: str, jwk: PublicJwk) -> dict[str, Any]:
     """Verify a presentation, and return the fields that the issuer signed and the holder disclosed."""
-    with _refusing("credential"):
+    with _map_errors("credential"):
         found = _suite().verify(presentation, public_key_jwk=msgspec.to_builtins(jwk), check_temporal=False)
     return dict(found.claims)
 
@@ -89,7 +89,7 @@ def signed_statuses(fields: Mapping[str, Any], statuses: bytes, key: IssuerKey) 
 
 
 def verified_statuses(token: str, jwk: PublicJwk, issued_s: int) -> bytes:
-    with _refusing("status list"):
+    with _map_errors("status list"):
         verify = _library("status.issue").verify_status_list_token
         found = verify(token, public_key_jwk=msgspec.to_builtins(jwk), now=issued_s).get("status_list")
         packed = found.get("lst") if isinstance(found, dict) else None
@@ -97,13 +97,13 @@ def verified_statuses(token: str, jwk: PublicJwk, issued_s: int) -> bytes:
 
 
 def status_at(statuses: bytes, index: int, bits: int) -> int:
-    with _refusing("status list"):
+    with _map_errors("status list"):
         return int(_library("status.token_status_list").get_status(statuses, index, bits=bits))
 
 
 def with_status(statuses: bytes, index: int, status: int) -> bytes:
     changed = bytearray(statuses)
-    with _refusing("status list"):
+    with _map_errors("status list"):
         _library("status.token_status_list").set_status(changed, index, status, bits=2)
     return bytes(changed)
 

@@ -91,9 +91,9 @@ def subject_of_file(sha256: str) -> str:
 def _part(text: str, kind: type[_T], field: str) -> _T:
     try:
         return msgspec.json.decode(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)), type=kind)
-    except (ValueError, msgspec.DecodeError, RecursionError) as fault:
+    except (ValueError, msgspec.DecodeError, RecursionError) as error:
         raise BadCredential(
-            f"the {field} cannot be read: {str(fault)[:120]}", field=field, fix="ask for it again"
+            f"the {field} cannot be read: {str(error)[:120]}", field=field, fix="ask for it again"
         ) from None
 
 

@@ -174,9 +174,9 @@ def claims_of(credentials: Iterable[ProvedClaims], kind: str) -> dict[str, dict[
         for name, value in one.claims.items() if one.kind == kind else ():
             values.setdefault((one.issuer, name), set()).add(value)
     claims: dict[str, dict[str, str]] = {}
-    for (issuer, name), said in sorted(values.items()):
-        if len(said) == 1:
-            claims.setdefault(issuer, {})[name] = said.pop()
+    for (issuer, name), distinct in sorted(values.items()):
+        if len(distinct) == 1:
+            claims.setdefault(issuer, {})[name] = distinct.pop()
     return claims
 
 
@@ -197,6 +197,6 @@ def demanded(
             try:
                 proved(presentation, trust, issuers, at_ms)
                 return presentation
-            except (BadCredential, RevokedCredential) as fault:
-                refusal = fault
+            except (BadCredential, RevokedCredential) as error:
+                refusal = error
     raise refusal

@@ -99,17 +99,17 @@ def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields
     # `repr` escapes NUL and lone surrogates, so only facts with a backslash need the slow validation in `texts.cel`.
     is_plain = "\\" not in repr(job)
     for other in others:
-        seen = _seen(policy, here, other)
+        seen = _select_fields(policy, here, other)
         if (decision := known.get(key := repr(seen))) is None:
             facts = {"job": job} if seen is None else {"job": job, own: seen}
             place = here.first.place(facts) if is_plain and "\\" not in key else None
-            decision = _weighed(policy, here, here.conditions.answers(facts)) if place is None else by_place[place]
+            decision = _combine(policy, here, here.conditions.answers(facts)) if place is None else by_place[place]
             known[key] = decision
         found.append(decision)
     return found
 
 
-def _seen(policy: Policy, here: RulesAt, other: Fields | None) -> Fields | None:
+def _select_fields(policy: Policy, here: RulesAt, other: Fields | None) -> Fields | None:
     if other is None:
         return None
     seen = {name: other[name] for name in here.fields if name in other}
@@ -118,9 +118,9 @@ def _seen(policy: Policy, here: RulesAt, other: Fields | None) -> Fields | None:
     return seen
 
 
-def _weighed(policy: Policy, here: RulesAt, said: Sequence[bool | Fault]) -> Decision:
+def _combine(policy: Policy, here: RulesAt, answers: Sequence[bool | Fault]) -> Decision:
     allowing = ""
-    for rule, answer in zip(here.rules, said, strict=True):
+    for rule, answer in zip(here.rules, answers, strict=True):
         if answer is False:
             continue
         if isinstance(answer, Fault):

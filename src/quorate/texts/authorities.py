@@ -55,16 +55,16 @@ def authorities_of(dids: Sequence[str], needed: int, name: str) -> Authorities:
 
 
 def require_successor(
-    text: SignedText, name: str, version: int, standing: tuple[int, Authorities], resolve: Resolver = no_resolver
+    text: SignedText, name: str, version: int, current: tuple[int, Authorities], resolve: Resolver = no_resolver
 ) -> None:
     """Raise unless `text` has a higher version than the current text, and the current authorities signed it. Otherwise
     anybody could replace a text with one that lists only themselves as authorities."""
-    number, authorities = standing
+    number, authorities = current
     if version <= number:
-        said = f"version {version} is not above {name}@{number}, the current version"
-        raise StaleText(said, field="version", fix=f"write version = {number + 1}, and sign again")
+        message = f"version {version} is not above {name}@{number}, the current version"
+        raise StaleText(message, field="version", fix=f"write version = {number + 1}, and sign again")
     try:
         authorities.signers(text, resolve, f"{name}@{number}")
-    except TooFewSignatures as lack:
-        lack.fix = f"the authorities of {name}@{number} must also sign the version that replaces it"
+    except TooFewSignatures as error:
+        error.fix = f"the authorities of {name}@{number} must also sign the version that replaces it"
         raise

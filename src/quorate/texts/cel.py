@@ -72,12 +72,12 @@ class Expression:
             self.tree = None if edition == 1 else parsed(text)
             self._program = compiled(_with_one_number_type(text) if self.tree else text, self.variables)
             if self.tree:
-                _require_sound_literals(text, self.tree)
-        except (NoAnswer, Abort) as fault:
-            said, _, fix = str(fault).rpartition("; ")
-            raise BadText((said or fix)[:200], field=field, fix=fix if said else "") from None
-        except RuntimeError as fault:
-            raise BadText(_said(fault), field=field, fix=f"write CEL over {', '.join(variables)}") from None
+                _check_literals(text, self.tree)
+        except (NoAnswer, Abort) as error:
+            reason, _, fix = str(error).rpartition("; ")
+            raise BadText((reason or fix)[:200], field=field, fix=fix if reason else "") from None
+        except RuntimeError as error:
+            raise BadText(_said(error), field=field, fix=f"write CEL over {', '.join(variables)}") from None
         given = self._program.return_type().name()
         if self.result != "DYN" and given not in (self.result, "DYN"):
             raise BadText(f"the expression must give a {self.result_words}, but it gives {given.lower()}", field=field)
@@ -104,10 +104,10 @@ class Expression:
             if self.result not in ("DYN", given):
                 return Fault(f"the result is no {self.result_words}: it is {given.lower()}")
             return found.plain_value()
-        except (NoAnswer, Abort) as fault:
-            return Fault(str(fault)[:200])
-        except (RuntimeError, ValueError, TypeError, OverflowError) as fault:
-            return Fault(_said(fault))
+        except (NoAnswer, Abort) as error:
+            return Fault(str(error)[:200])
+        except (RuntimeError, ValueError, TypeError, OverflowError) as error:
+            return Fault(_said(error))
 
     def _result(self, value: Any) -> Any:
         """Check the type of an edition 2 result. A fraction is truncated if the expression multiplies or divides, as
@@ -232,7 +232,7 @@ def _with_one_number_type(text: str) -> str:
     return _NUMBER_OR_TOKEN.sub(as_int, text)
 
 
-def _require_sound_literals(text: str, tree: Term) -> None:
+def _check_literals(text: str, tree: Term) -> None:
     """Raise NoAnswer or Abort for a literal that would fail or lose precision, whatever the facts are."""
     for found in _NUMBER_OR_TOKEN.finditer(text):
         if found["decimal"] and not found[0].isdigit():
@@ -247,8 +247,8 @@ def _require_sound_literals(text: str, tree: Term) -> None:
         elif call.calls("timestamp", "duration"):
             try:
                 applied(call, [last], meter)
-            except NoAnswer as fault:
-                raise NoAnswer(f'{fault}; write it like timestamp("2030-06-01T06:00:00Z") or duration("48h")') from None
+            except NoAnswer as error:
+                raise NoAnswer(f'{error}; write it like timestamp("2030-06-01T06:00:00Z") or duration("48h")') from None
         elif call.calls("matches"):
             _require_pattern(call, last, meter)
 
@@ -316,8 +316,8 @@ def _require_short_patterns(tokens: list[str], field: str) -> None:
         )
 
 
-def _said(fault: object) -> str:
-    line = (str(fault).splitlines() or ["is nested too deeply"])[0]
+def _said(error: object) -> str:
+    line = (str(error).splitlines() or ["is nested too deeply"])[0]
     return re.sub(r"^[A-Z_]+: (ERROR: <input>:)?| \[[A-Z_]+\]$| \(in container ''\)", "", line)[:200]
 
 
@@ -350,9 +350,9 @@ def number_fields(tree: Term) -> tuple[NumberField, ...]:
     A field may be missing if the condition tests for its presence. It is omitted if the condition tests its type.
     """
     terms = list(tree.walk())
-    any_kind = {path for term in terms for path in _asked_for_kind(term)}
-    optional = any_kind | {_asked_for_presence(term) for term in terms}
-    fields = {part.path: part.words for term in terms for part in _taken_for_numbers(term) if part.kind != "has"}
+    any_kind = {path for term in terms for path in _type_tested(term)}
+    optional = any_kind | {_presence_tested(term) for term in terms}
+    fields = {part.path: part.words for term in terms for part in _used_as_numbers(term) if part.kind != "has"}
     return tuple(
         NumberField(path, words, any(path[: length + 1] in optional for length in range(len(path))))
         for path, words in fields.items()
@@ -368,7 +368,7 @@ def _is_number(term: Term) -> bool:
     return term.calls("*", "/", "%", "int", "uint", "double", "size") or term.value.startswith("get")
 
 
-def _taken_for_numbers(term: Term) -> Iterator[Term]:
+def _used_as_numbers(term: Term) -> Iterator[Term]:
     if term.calls("*", "/", "%") or (term.calls("==", "!=", *ORDERS, *ARITHMETIC) and any(map(_is_number, term.parts))):
         for part in term.parts:
             yield from _summands(part)
@@ -384,14 +384,14 @@ def _listed(term: Term) -> tuple[Term, ...]:
     return term.parts[1].parts if term.calls("in") and term.parts[1].kind == "list" else ()
 
 
-def _asked_for_kind(term: Term) -> list[FieldPath]:
+def _type_tested(term: Term) -> list[FieldPath]:
     others = term.parts if term.calls("==", "!=") else _listed(term)
     if term.calls("type") or any(one.kind in ("literal", "list", "map") and not _is_number(one) for one in others):
         return [part.path for part in term.parts]
     return []
 
 
-def _asked_for_presence(term: Term) -> FieldPath:
+def _presence_tested(term: Term) -> FieldPath:
     if term.calls("in"):
         return Term("has", None, term.parts[::-1]).path
     if term.calls("size"):

@@ -10,7 +10,7 @@ from quorate.texts.cel_functions import applied
 from quorate.texts.cel_syntax import Term
 from quorate.texts.cel_values import NUMBERS, Abort, BoolKey, Meter, NoAnswer, kind_of
 
-_OVERRULED_FAULT = 40
+_CAUGHT_ERROR_COST = 40
 """The cost charged for formatting and raising an error that is then caught."""
 
 
@@ -107,9 +107,9 @@ class _Evaluation(Meter):
         """Return the term's truth value, or its error message, which is ignored if another operand decides."""
         try:
             return self._truth(term)
-        except NoAnswer as fault:
-            self.charge(_OVERRULED_FAULT + len(str(fault)) // 2)
-            return str(fault)
+        except NoAnswer as error:
+            self.charge(_CAUGHT_ERROR_COST + len(str(error)) // 2)
+            return str(error)
 
     def _loop(self, name: str, source: Term, body: Term) -> Any:
         """Evaluate a loop without short-circuiting, so that a string among numbers is detected at any position."""
@@ -118,8 +118,8 @@ class _Evaluation(Meter):
             self._item = item
             try:
                 answers.append(self._attempt(body) if name in ("all", "exists") else self._truth(body))
-            except Abort as fault:
-                raise Abort(f"in the loop over {source.words}, {fault}") from None
+            except Abort as error:
+                raise Abort(f"in the loop over {source.words}, {error}") from None
         if name == "filter":
             return [item for item, answer in zip(items, answers, strict=True) if answer]
         return answers.count(True) == 1 if name == "exists_one" else _joined(answers, name == "exists")
@@ -129,7 +129,7 @@ class _Evaluation(Meter):
         self.charge(1)
         if (type(left) in NUMBERS) != (type(right) in NUMBERS):
             other = sides[1 if type(left) in NUMBERS else 0]
-            if not self._is_written(other):
+            if not self._is_literal(other):
                 raise Abort(f"{other.words} is no number, or holds what is none")
         if type(left) is not type(right):
             return False
@@ -149,14 +149,14 @@ class _Evaluation(Meter):
         if type(within) is dict and type(value) is str and sides[1].kind in ("variable", "item", "index"):
             return self._key(value) in within
         items = [self.read(item) for item in self._items(within, sides[1])]
-        if self._is_written(sides[1]):  # a literal list such as [0, "none"] mixes types on purpose
+        if self._is_literal(sides[1]):  # a literal list such as [0, "none"] mixes types on purpose
             items = [item for item in items if kind_of(item) == kind_of(value)] or items
         return True in [self._equal(value, item, sides) for item in items]
 
-    def _is_written(self, term: Term) -> bool:
+    def _is_literal(self, term: Term) -> bool:
         """Return whether the term consists only of literals."""
         self.charge(1)
-        return term.kind == "literal" or (term.kind in ("list", "map") and all(map(self._is_written, term.parts)))
+        return term.kind == "literal" or (term.kind in ("list", "map") and all(map(self._is_literal, term.parts)))
 
 
 def _joined(answers: list[bool | str], decisive: bool) -> bool:
